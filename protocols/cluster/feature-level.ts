@@ -15,6 +15,8 @@ export const FEATURE_LEVELS = {
   'lasting-losses': 10,
   /** An older node cannot complete a QoS 2 exchange in a bridge's local session. */
   'bridge-qos-2': 10,
+  /** An older node would deliver a command that `mqtt.keep_commands` has expired. */
+  'kept-lifetime': 10,
 } as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;

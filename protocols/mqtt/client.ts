@@ -5,7 +5,8 @@ import type { LazyMap } from '../../storage/base/lazy-map.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Hub } from '../port/index.ts';
-import type { OversizedDevices } from './commands/oversized-devices.ts';
+import type { Forecasts } from './commands/forecast.ts';
+import type { RecentDevices } from './commands/recent-devices.ts';
 import type { MqttCounters } from './counters.ts';
 import type { Dispatchers } from './delivery/dispatchers.ts';
 import type { Devices } from './devices/devices.ts';
@@ -56,7 +57,9 @@ export interface Context {
   readonly deviceClocks: DeviceClocks;
   readonly inputLosses: InputLosses;
   readonly slowPackets: SlowPackets;
-  readonly oversized: OversizedDevices;
+  readonly oversized: RecentDevices;
+  readonly expiredByDefault: RecentDevices;
+  readonly forecasts: Forecasts;
   readonly outcomes: Outcomes;
   /** @internal */
   readonly addresses: AddressWatch;

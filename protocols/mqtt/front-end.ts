@@ -23,7 +23,8 @@ import { Bridges } from './bridge/bridges.ts';
 import type { Client, Context } from './client.ts';
 import type { ClusterSessions } from './cluster/sessions/cluster-sessions.ts';
 import { storedCommandTopics } from './commands/command-filters.ts';
-import { OversizedDevices } from './commands/oversized-devices.ts';
+import { Forecasts } from './commands/forecast.ts';
+import { RecentDevices } from './commands/recent-devices.ts';
 import { StoredQueues } from './commands/stored-queues.ts';
 import { Connections } from './connections.ts';
 import type { MqttCounters } from './counters.ts';
@@ -215,6 +216,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#context?.lastValues.reconfigure();
     this.#context?.devices.reconfigure();
     this.#context?.addresses.update();
+    if (newOptions.keptLifetimeMs === undefined) void this.#hub.commandCutoffs.noteUpgrade();
     if (changesSysInterval) this.#context?.sys.intervalChanged();
     if (changesConnections) for (const connection of this.#connections) connection.optionsChanged();
     void this.#bridges?.run(this.#options.bridges);
@@ -379,14 +381,18 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const willContext = { hub, routes, retained, counters, deviceClocks, hooks: this.#hooks };
     const devices = new Devices(hub, options);
     const outcomes = new Outcomes(hub, counters, options);
+    if (options.keptLifetimeMs === undefined) await hub.commandCutoffs.noteUpgrade();
+    const forecasts = new Forecasts({ hub, queues: dispatchers.queues, retained }, options);
     const ended = new EndedSessions({
       hub,
+      forecasts,
       queues: dispatchers.queues,
       outcomes,
       devices,
       settings: options,
     });
-    const oversized = new OversizedDevices(hub.clock);
+    const oversized = new RecentDevices(hub.clock);
+    const expiredByDefault = new RecentDevices(hub.clock);
     let shared: Shares | undefined;
     const sessions = await openSessions(willContext, {
       onEnded: (clientId) => {
@@ -395,7 +401,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
       },
       onProgress: () => this.#onStopProgress?.(),
       ended,
-      commands: new StoredQueues({ hub, dispatchers, outcomes, ended, retained, oversized }, options),
+      commands: new StoredQueues(
+        { hub, dispatchers, outcomes, ended, retained, oversized, expiredByDefault },
+        options,
+      ),
       forgetRetained: (clientId) => void retained.pending.take(clientId),
       hub,
       clients,
@@ -442,6 +451,8 @@ class ListeningFrontEnd implements MqttFrontEnd {
       deviceClocks,
       oversized,
       addresses: new AddressWatch(hub, outcomes),
+      expiredByDefault,
+      forecasts,
       inputLosses: new InputLosses(hub.clock),
       slowPackets: new SlowPackets(hub.clock, options.inputBytesTotalMax),
       shared,

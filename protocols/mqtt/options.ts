@@ -3,6 +3,9 @@ import { memoryLimits } from './limits/memory-limits.ts';
 
 export type MqttOptions = Readonly<typeof DEFAULT_OPTIONS>;
 
+/** How long commands wait with `mqtt.keep_commands = true` alone. */
+export const KEPT_LIFETIME_MS = 3_600_000;
+
 export const DEFAULT_OPTIONS = {
   ...memoryLimits({ totalBytes: 8 * 1024 ** 3, heapBytes: 4 * 1024 ** 3 }),
   bridges: [] as readonly BridgeOptions[],
@@ -18,8 +21,10 @@ export const DEFAULT_OPTIONS = {
   deniedAction: 'drop' as 'disconnect' | 'drop',
   /** Whether an added device's commands outlast its session, and wait for a subscription at QoS 0. */
   keepCommands: false,
-  /** Age at which a command without an expiry is dropped when its added device connects; 0 = no limit. */
+  /** How long a command that MQTT queues waits for its added device; 0 = no limit. */
   commandLifetimeMs: 0,
+  /** The same for the device's other commands. Undefined selects {@link KEPT_LIFETIME_MS}, which spares older data. */
+  keptLifetimeMs: 0 as number | undefined,
   /** Largest accepted packet, including the fixed header. Advertised in CONNACK (section 3.2.2.3.6). */
   packetBytesMax: 1024 * 1024,
   /**

@@ -4,6 +4,8 @@
 export interface Arrivals {
   /** No stamp issued or seen so far is higher, and no later one is lower. */
   readonly latest: number;
+  /** Issues a stamp above all earlier ones, and below all later ones. */
+  next(): number;
   /** Makes later stamps higher than all earlier ones. Publishes otherwise share a stamp until one of them is written. */
   advance(): void;
   /** Makes later stamps higher than a stored one. */

@@ -183,6 +183,29 @@ export interface DevicePage {
   readonly totals: Readonly<Record<'connected' | 'offline' | 'never-connected' | DeviceWarning, number>>;
 }
 
+/** A command at QoS 1 or 2 that is not retained and has no expiry. */
+export interface PlainCommand {
+  /** The MQTT topic. */
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partition: number;
+  readonly offset: number;
+  /** The arrival stamp. */
+  readonly stamp: number;
+}
+
+/** `mqtt.keep_commands` and `mqtt.command_lifetime`. */
+export interface CommandLifetimes {
+  /** The longest wait for this added device, or for any. Infinite if there is no limit. */
+  durationMs(command: PlainCommand, clientId?: string): Promise<number>;
+  /** The wait for a device that starts clean. */
+  keptMs(command: PlainCommand): number;
+  /** Makes an expiry final. Returns whether the command has expired for the devices that start clean. */
+  end(command: PlainCommand): Promise<boolean>;
+  /** Whether an offline device may get the command although {@link end} has returned true. */
+  stillWaits(command: PlainCommand, clientId: string): Promise<boolean>;
+}
+
 export interface MqttDeviceAdmin {
   /** In a cluster, lists the devices that this node coordinates. */
   list(query: DeviceQuery): Promise<DevicePage>;
@@ -196,13 +219,9 @@ export interface MqttDeviceAdmin {
   overtaken(): Promise<string[]>;
   /** This node's added devices that have missed a command in the last hour, because they have no session. */
   missedCommands(): Promise<{ readonly names: readonly string[]; readonly keepsCommands: boolean }>;
-  /** `mqtt.command_lifetime`; 0 if there is none. */
-  commandLifetimeMs(): number;
-  /** Whether an offline device will get this command after that lifetime, behind an older one on its topic. */
-  outlastsLifetime(
-    clientId: string,
-    command: { readonly topicId: string; readonly partition: number; readonly offset: number },
-  ): Promise<boolean>;
+  /** The devices that have lost a command to the default lifetime on this node in the last hour, newest first. */
+  expiredByDefault(): readonly string[];
+  readonly lifetimes: CommandLifetimes;
   /** The devices for which this node has given up a large command in the last hour, newest first. */
   oversizedCommands(): readonly { readonly name: string; readonly bytes: number }[];
   /**

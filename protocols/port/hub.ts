@@ -81,20 +81,35 @@ export interface HubSettings {
   readonly statePartitions: number;
 }
 
+/** `all` covers every command, `kept` those that MQTT does not queue, and `default` those of them after the upgrade. */
+export type CutoffKind = 'all' | 'kept' | 'default';
+
+/** The arrival stamp of the newest such command, and the lifetime that it has exceeded. */
+export type Cutoffs = {
+  readonly [Kind in CutoffKind | 'upgrade']?: { readonly stamp: number; readonly lifetimeMs: number };
+};
+
 /**
- * The commands that the hub may have reported as expired by `mqtt.command_lifetime`. They stay expired on every node,
- * whatever the lifetime is later.
+ * The commands that the hub may have reported as expired by a lifetime. They stay expired on every node, whatever the
+ * settings are later.
  */
-export interface CommandCutoff {
-  /** The arrival stamp of the newest such command; 0 if there is none. It never falls. */
-  readonly stamp: number;
-  /** The lifetime that this command has exceeded; 0 if there is none. */
-  readonly lifetimeMs: number;
-  /**
-   * Stores a higher cutoff, unless only an unconfirmed jump of the clock has made the stamp that old. Returns whether the
-   * cutoff includes the stamp. Never rejects.
-   */
-  raise(stamp: number, lifetimeMs: number): Promise<boolean>;
+export interface CommandCutoffs {
+  /** Replaced after each change. No cutoff ever falls. */
+  readonly current: Cutoffs;
+  /** Stores a higher cutoff, unless only an unconfirmed jump of the clock has made the stamp that old. Never rejects. */
+  raise(kind: CutoffKind, stamp: number, lifetimeMs: number): Promise<void>;
+  /** Stores the stamp from which the default lifetime applies, once and as soon as all nodes know it. Never rejects. */
+  noteUpgrade(): Promise<void>;
+}
+
+type PartitionId = Pick<Partition, 'topicId' | 'partition'>;
+
+/** The commands with the retain flag that a limit kept out of the retained messages. */
+export interface UnretainedCommands {
+  includes(position: PartitionId & { readonly offset: number }): boolean;
+  /** The partition's leader calls this or {@link interrupt} for each record with the flag, in order. */
+  add(partition: Partition, offset: number): void;
+  interrupt(partition: Partition, isCommand: () => boolean): void;
 }
 
 export interface Security {
@@ -110,7 +125,8 @@ export interface Hub extends Security {
   readonly mapping: Mapping;
   readonly topicIndex: TopicIndex;
   readonly arrivals: Arrivals;
-  readonly commandCutoff: CommandCutoff;
+  readonly commandCutoffs: CommandCutoffs;
+  readonly unretained: UnretainedCommands;
   readonly settings: HubSettings;
   readonly cluster: Cluster;
   readonly logDirs: LogDirs;

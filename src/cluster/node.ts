@@ -335,7 +335,7 @@ class ClusterNode {
     await mirror.recovered();
     await store.resumeClock();
     await this.hub.mapping.redirects.recover(this.hub.cacheFiles);
-    await this.hub.commandCutoff.open(metadata, this.hub.arrivals, this.hub.clock);
+    await this.hub.openCommandState(metadata);
     this.hub.logDirs.start(this.replicas.startPlacements());
   }
 

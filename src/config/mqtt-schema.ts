@@ -4,12 +4,14 @@ import * as z from 'zod';
 import { isTopicFilter } from '../../protocols/mapping/topic-filter.ts';
 import { HEADERS_MAX } from '../../protocols/writes/topic-rules.ts';
 import { illegalTopicName } from './definitions/topic-names.ts';
+import { formatDuration, parseDuration } from './units.ts';
 import { DAY_MS, duration, MIB, size } from './value-kinds.ts';
 
 /** The Session Expiry Interval of a session that never expires (MQTT 5, section 3.1.2.11.2). */
 const MQTT_SESSION_NEVER_EXPIRES = 0xffff_ffff;
 /** The largest Remaining Length. Paho rejects a CONNACK that announces a larger Maximum Packet Size. */
 const MQTT_PACKET_BYTES_MAX = 268_435_455;
+export const LIFETIME_MS_MAX = 3650 * DAY_MS;
 
 export function retainedSizeMax(mqtt: {
   readonly max_packet_size: number;
@@ -60,16 +62,27 @@ export const mqttSchema = z
       description:
         'Handling of a forbidden MQTT 3 publish, and of a forbidden will in any version. "disconnect": closes the connection or refuses the CONNECT. "drop": accepts it, discards the message and audits the denial, as Mosquitto does.',
     }),
-    keep_commands: z.boolean().prefault(false).meta({
-      description:
-        "Whether the commands of an added device [wait](../reference/command-reference.md#added-devices) through a clean start, and for a subscription at QoS 0 (recommended). Otherwise they follow MQTT's rules for sessions. It applies from a device's next connection.",
-    }),
-    command_lifetime: duration(0, 3650 * DAY_MS)
-      .prefault('0s')
+    keep_commands: z
+      .union([z.boolean(), z.string()])
+      .transform((input, context): boolean | number => {
+        // An override or an interpolated variable gives a boolean as a string.
+        const text = String(input);
+        const value = /^(?:true|false)$/i.test(text) ? text.toLowerCase() === 'true' : parseDuration(text);
+        if (typeof value === 'boolean' || (value !== undefined && value <= LIFETIME_MS_MAX)) return value;
+        const message = `must be true, false or a duration of up to ${formatDuration(LIFETIME_MS_MAX)}, such as "10m", not "${input}"`;
+        context.issues.push({ code: 'custom', message, input });
+        return z.NEVER;
+      })
+      .prefault(false)
       .meta({
+        form: 'true, false or duration',
         description:
-          'Time for which a command [waits](../reference/command-reference.md#added-devices) for an added device. An older one is dropped as expired when the device connects, unless it is retained or has its own expiry. It must exceed the longest sleep of a device. "0s": unlimited.',
+          'Time for which an added device\'s commands [wait](../reference/command-reference.md#how-long-a-command-waits) where MQTT would discard them: through a clean start, and for a subscription at QoS 0. true: `command_lifetime`, or one hour without that key. "0s": unlimited. false: MQTT\'s rules apply.',
       }),
+    command_lifetime: duration(0, LIFETIME_MS_MAX).optional().meta({
+      description:
+        'Time for which a command [waits](../reference/command-reference.md#how-long-a-command-waits) in the persistent session of an added device. It also applies to the other commands, unless `keep_commands` is a duration. "0s": unlimited.',
+    }),
     delayed_publish: z.boolean().prefault(true).meta({
       description:
         'Whether a publish to `$delayed/<seconds>/<topic>` is [delayed](../guides/delayed.md). Otherwise that is an ordinary topic name.',
@@ -198,8 +211,12 @@ export function resolveMqtt(mqtt: z.output<typeof mqttSchema>) {
     lastValues: mqtt.last_values,
     deviceRetentionMs: mqtt.device_retention,
     deniedAction: mqtt.denied_action,
-    keepCommands: mqtt.keep_commands,
-    commandLifetimeMs: mqtt.command_lifetime,
+    keepCommands: mqtt.keep_commands !== false,
+    commandLifetimeMs: mqtt.command_lifetime ?? 0,
+    keptLifetimeMs:
+      typeof mqtt.keep_commands === 'number'
+        ? mqtt.keep_commands
+        : (mqtt.command_lifetime ?? (mqtt.keep_commands ? undefined : 0)),
     delayedPublish: mqtt.delayed_publish,
     connectTimeoutMs: mqtt.connect_timeout,
     keepaliveMaxSeconds: Math.ceil(mqtt.keepalive_max / 1000),

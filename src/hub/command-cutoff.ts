@@ -1,71 +1,100 @@
-// Keeps the cutoff of expired commands in the MetaStore, which all nodes of a cluster share.
+// Keeps the cutoffs of expired commands in the MetaStore, which all nodes of a cluster share.
 import type { Arrivals } from '../../protocols/port/arrivals.ts';
-import type { CommandCutoff } from '../../protocols/port/hub.ts';
-import type { Clock } from '../../storage/base/environment.ts';
+import type { CommandCutoffs, CutoffKind, Cutoffs } from '../../protocols/port/hub.ts';
+import type { Clock, Timer } from '../../storage/base/environment.ts';
 import { ageMs, clockStatus } from '../../storage/base/wall-time.ts';
 import type { MetaStore } from '../../storage/index.ts';
 import { StoredMap } from './stored-map.ts';
 
 export const COMMANDS_PREFIX = 'commands/';
-const KEY = 'cutoff';
-/** Another node may raise the cutoff at the same time. */
+const KEYS = { all: 'cutoff', kept: 'kept', default: 'default', upgrade: 'upgrade' } as const;
+/** Another node may raise a cutoff at the same time. */
 const ATTEMPTS_MAX = 3;
+const RETRY_MS = 1000;
 
-type Cutoff = Pick<CommandCutoff, 'stamp' | 'lifetimeMs'>;
+type Cutoff = NonNullable<Cutoffs['all']>;
 
-export class StoredCommandCutoff implements CommandCutoff {
+interface Host {
+  readonly clock: Clock;
+  readonly arrivals: Arrivals;
+  /** Whether every node obeys the cutoffs other than `all`. */
+  isUpgraded(): boolean;
+}
+
+export class StoredCommandCutoffs implements CommandCutoffs {
+  current: Cutoffs = {};
   #stored: StoredMap<Cutoff> | undefined;
-  #time: { readonly clock: Clock; readonly arrivals: Arrivals } | undefined;
+  #host: Host | undefined;
   /** The write in flight. Resolves to whether it succeeded. */
   #storing: Promise<boolean> | undefined;
+  #upgradeStamp: number | undefined;
+  #retryTimer: Timer | undefined;
 
   /** @throws StorageError */
-  async open(metaStore: MetaStore, arrivals: Arrivals, clock: Clock): Promise<void> {
-    this.#time = { clock, arrivals };
-    this.#stored = await StoredMap.open({ metaStore, prefix: COMMANDS_PREFIX, entriesMax: 1, parse });
-    // New commands must lie beyond the cutoff, even if this node's clock is behind.
-    this.#stored.onChange(() => arrivals.observe(this.stamp));
-    arrivals.observe(this.stamp);
+  async open(metaStore: MetaStore, host: Host): Promise<void> {
+    const entriesMax = Object.keys(KEYS).length;
+    const stored = await StoredMap.open({ metaStore, prefix: COMMANDS_PREFIX, entriesMax, parse });
+    const load = () => {
+      this.current = Object.fromEntries(
+        Object.entries(KEYS).map(([kind, key]) => [kind, stored.entries.get(key)]),
+      );
+      // New commands must lie beyond the cutoffs, even if this node's clock is behind.
+      for (const { stamp } of stored.entries.values()) host.arrivals.observe(stamp);
+      host.arrivals.advance();
+    };
+    this.#host = host;
+    this.#stored = stored;
+    stored.onChange(load);
+    load();
   }
 
-  get stamp(): number {
-    return this.#stored?.entries.get(KEY)?.stamp ?? 0;
-  }
-
-  get lifetimeMs(): number {
-    return this.#stored?.entries.get(KEY)?.lifetimeMs ?? 0;
-  }
-
-  async raise(stamp: number, lifetimeMs: number): Promise<boolean> {
+  async raise(kind: CutoffKind, stamp: number, lifetimeMs: number): Promise<void> {
+    const isDue = () => stamp > (this.current[kind]?.stamp ?? 0);
     // Callers share a failure, or each would wait for the timeouts of all earlier ones while etcd is down.
-    while (stamp > this.stamp && this.#storing !== undefined)
-      if (!(await this.#storing)) return stamp <= this.stamp;
-    if (stamp <= this.stamp) return true;
-    if (!this.#isAgeConfirmed(stamp, lifetimeMs)) return false;
-    this.#storing = this.#store(stamp, lifetimeMs).finally(() => {
+    while (isDue() && this.#storing !== undefined) if (!(await this.#storing)) return;
+    if (!isDue() || !this.#isAgeConfirmed(stamp, lifetimeMs) || (kind !== 'all' && !this.#host!.isUpgraded()))
+      return;
+    this.#storing = this.#store(kind, { stamp, lifetimeMs }, isDue).finally(() => {
       this.#storing = undefined;
     });
-    return this.#storing;
+    await this.#storing;
+  }
+
+  async noteUpgrade(): Promise<void> {
+    const isDue = () => this.#host !== undefined && this.current.upgrade === undefined;
+    if (isDue() && this.#host!.isUpgraded()) {
+      this.#upgradeStamp ??= this.#host!.arrivals.next();
+      await this.#store('upgrade', { stamp: this.#upgradeStamp, lifetimeMs: 0 }, isDue);
+    }
+    this.#retryTimer?.cancel();
+    if (isDue()) this.#retryTimer = this.#host!.clock.setTimer(RETRY_MS, () => void this.noteUpgrade());
   }
 
   close(): void {
+    this.#host = undefined;
+    this.#retryTimer?.cancel();
     this.#stored?.close();
   }
 
-  /** The cutoff never falls, so a jump of the clock that may be wrong does not count. */
+  /** A cutoff never falls, so a jump of the clock that may be wrong does not count. */
   #isAgeConfirmed(stamp: number, lifetimeMs: number): boolean {
-    if (this.#time === undefined) return false;
-    const { clock, arrivals } = this.#time;
+    if (this.#host === undefined) return false;
+    const { clock, arrivals } = this.#host;
     return clockStatus(clock).unconfirmedMs === 0 || ageMs(clock, arrivals.timeOf(stamp)) >= lifetimeMs;
   }
 
-  async #store(stamp: number, lifetimeMs: number): Promise<boolean> {
-    const plan = () => new Map(stamp > this.stamp ? [[KEY, { stamp, lifetimeMs }]] : []);
-    for (let attempt = 0; attempt < ATTEMPTS_MAX && stamp > this.stamp; attempt++) {
+  async #store(kind: keyof Cutoffs, cutoff: Cutoff, isDue: () => boolean): Promise<boolean> {
+    const plan = () => {
+      const changes = new Map<string, Cutoff>();
+      // Release 0.10.0 cannot add its only entry beside others.
+      if (this.current.all === undefined) changes.set(KEYS.all, { stamp: 0, lifetimeMs: 0 });
+      return isDue() ? changes.set(KEYS[kind], cutoff) : new Map();
+    };
+    for (let attempt = 0; attempt < ATTEMPTS_MAX && isDue(); attempt++) {
       const failure = await this.#stored?.update(plan).catch(() => undefined);
       if (failure?.error !== 'conflict') break;
     }
-    return stamp <= this.stamp;
+    return !isDue();
   }
 }
 

@@ -1,6 +1,7 @@
 // Implements `Hub`, the interface that the protocol front ends use, on the local stores. The hub owns the log tailers
 // and state tables; the broker owns the stores.
 
+import { allowsFeature } from '../../protocols/cluster/feature-level.ts';
 import { HubMapping } from '../../protocols/mapping/hub-mapping.ts';
 import { Mappings } from '../../protocols/mapping/mappings.ts';
 import { REDIRECTS_PREFIX } from '../../protocols/mapping/redirects.ts';
@@ -39,7 +40,7 @@ import { SchemaValidation } from '../features/schemas/validation/validation.ts';
 import { databaseOf } from '../topic-index/row-store.ts';
 import { HubTopicIndex } from '../topic-index/topic-index.ts';
 import { createSingleNodeCluster } from './cluster.ts';
-import { StoredCommandCutoff } from './command-cutoff.ts';
+import { StoredCommandCutoffs } from './command-cutoff.ts';
 import { BlockIdAllocator } from './id-allocator.ts';
 import {
   DEFAULT_REPLICATION_FACTOR,
@@ -69,6 +70,7 @@ import { bindingOfMqttTopic } from './topics/schema-bindings.ts';
 import type { HubTopic } from './topics/topic.ts';
 import { TopicStore } from './topics/topic-store.ts';
 import { HubTopics } from './topics/topics.ts';
+import { StoredUnretainedCommands } from './unretained-commands.ts';
 
 const STATE_TOPIC_TIMEOUT_MS = 10_000;
 const STATE_TOPIC_RETRY_MS = 400;
@@ -170,7 +172,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   });
   hub.mapping.redirects.load(await metaStore.list(REDIRECTS_PREFIX));
   await hub.mapping.redirects.recover(hub.cacheFiles);
-  await hub.commandCutoff.open(metaStore, hub.arrivals, hub.clock);
+  await hub.openCommandState(metaStore);
   hub.logDirs.start(localPlacements(store, backend));
   return hub;
 }
@@ -217,7 +219,8 @@ export class LocalHub implements Hub {
   readonly mapping: HubMapping;
   readonly topicIndex: HubTopicIndex;
   readonly arrivals: Hub['arrivals'];
-  readonly commandCutoff = new StoredCommandCutoff();
+  readonly commandCutoffs = new StoredCommandCutoffs();
+  readonly unretained = new StoredUnretainedCommands();
   readonly logDirs: HubLogDirs;
   readonly schemas: LazySchemas;
   readonly settings: HubSettings;
@@ -429,12 +432,21 @@ export class LocalHub implements Hub {
     return [...problems, ...unloadedPartitions.map((name) => `state partition ${name} is not loaded`)];
   }
 
+  /** @throws StorageError */
+  async openCommandState(metaStore: MetaStore): Promise<void> {
+    const { clock, arrivals, topics } = this;
+    const isUpgraded = () => allowsFeature(this.cluster, 'kept-lifetime');
+    await this.commandCutoffs.open(metaStore, { clock, arrivals, isUpgraded });
+    await this.unretained.open(metaStore, clock, topics);
+  }
+
   /** Closes the tailers and state tables, but not the stores. Idempotent. */
   close(): void {
     void this.topicIndex.close();
     this.#reopener.close();
     this.logDirs.close();
-    this.commandCutoff.close();
+    this.commandCutoffs.close();
+    this.unretained.close();
     this.mapping.redirects.close();
     for (const tailer of this.#tailers) tailer.close();
     for (const table of this.#tables) table.close();

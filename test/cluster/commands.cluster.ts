@@ -4,16 +4,15 @@ import { describe, onTestFinished, test } from 'vitest';
 import { modelSeeds, runCommandModel, type Site } from '../commands/model.ts';
 import { tomlOf } from '../end-to-end/added-fleet.ts';
 import { OWN_PROGRAM, temporaryDirectory } from '../helpers/hub-process.ts';
-import { LEVEL_8_RELEASE, releasedProgram } from '../release/released-program.ts';
+import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
-import { editConfig, startSingleNode } from './harness/released-fleet.ts';
+import { startSingleNode } from './harness/released-fleet.ts';
 
-const KEY = 'keep_commands = true\n';
 const OPTIONS = { timeout: 900_000 };
 
 async function startHubs(nodes: number, program: string) {
-  const { listener, ...tables } = parse(tomlOf(program === OWN_PROGRAM ? KEY : ''));
+  const { listener, ...tables } = parse(tomlOf('keep_commands = true'));
   const settings = {
     listeners: { kafka: { anonymous: true }, http: { auth: ['plain'] }, mqtt: { auth: ['plain'] } },
     toml: `${stringify({ ...tables, topics: { partitions: 3, state_partitions: 3 } })}\n`,
@@ -46,29 +45,21 @@ describe.each([1, 3])('on %i node(s)', (nodes) => {
   );
 
   test.each(modelSeeds(2, 201))(
-    'release 0.8.0 repeats and misdirects no command, with seed %i',
+    'every command has a true receipt while nodes change their release, with seed %i',
     OPTIONS,
     async (seed) => {
-      const released = await releasedProgram(LEVEL_8_RELEASE);
+      const released = await releasedProgram(LAST_RELEASE);
       const { hubs, recover, ports } = await startHubs(nodes, released);
       const upgraded = new Set<HubNode>();
       const changeRelease = async (hub: HubNode) => {
         await hub.stop('SIGTERM');
         const isDowngrade = upgraded.delete(hub);
         if (!isDowngrade) upgraded.add(hub);
-        editConfig(hub, (text) =>
-          isDowngrade ? text.replace(KEY, '') : text.replace('[mqtt]\n', `[mqtt]\n${KEY}`),
-        );
         hub.upgrade(isDowngrade ? released : OWN_PROGRAM);
         await recover();
       };
       for (const hub of hubs.slice(0, 2)) await changeRelease(hub);
-      await runCommandModel(
-        { ports, restart: (index) => changeRelease(hubs[index]!), isMixed: true },
-        seed,
-        400,
-        3,
-      );
+      await runCommandModel({ ports, restart: (index) => changeRelease(hubs[index]!) }, seed, 400, 3);
     },
   );
 });

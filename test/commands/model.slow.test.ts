@@ -1,10 +1,11 @@
 // A sample of the command model, with hubs in this process. cluster/commands.cluster.ts kills real processes.
 import { onTestFinished, test } from 'vitest';
-import { crashImageOf, tomlOf } from '../end-to-end/added-fleet.ts';
+import { crashImageOf, Fleet, startFleet, tomlOf } from '../end-to-end/added-fleet.ts';
 import { startCluster } from '../helpers/cluster.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
 import { newDirectory } from '../src/backup/points/fixture.ts';
 import { modelSeeds, runCommandModel, type Site } from './model.ts';
+import { LIFETIME, runRulesModel } from './rules-model.ts';
 
 const TOML = tomlOf('keep_commands = true');
 const LISTENERS = { mqtt: 'mqtt', http: 'api' };
@@ -49,5 +50,24 @@ test.each(modelSeeds(1))(
       },
     };
     await runCommandModel(site, seed, 120, 1);
+  },
+);
+
+test.each(modelSeeds(4))(
+  'a device gets what the rules say on one node, with seed %i',
+  OPTIONS,
+  async (seed) => {
+    const fleet = await startFleet(newDirectory(), `keep_commands = true\ncommand_lifetime = "${LIFETIME}"`);
+    await runRulesModel(fleet, seed, 40, (ms) => fleet.clock.skip(ms));
+  },
+);
+
+test.each(modelSeeds(2))(
+  'a device gets what the rules say on three nodes, with seed %i',
+  OPTIONS,
+  async (seed) => {
+    const cluster = await startCluster({ toml: `anonymous = true\n${TOML}` });
+    onTestFinished(() => cluster.stop());
+    await runRulesModel(new Fleet(() => cluster.nodes.map(({ broker }) => broker)), seed, 16);
   },
 );

@@ -16,8 +16,6 @@ export interface Site {
   ports(listener: 'mqtt' | 'http'): readonly number[];
   /** Stops a node, and returns when it serves again. */
   restart(nodeIndex: number): Promise<void>;
-  /** Some nodes run a release that drops commands, so only repeats and wrong recipients count. */
-  readonly isMixed?: boolean;
 }
 
 interface Receipt {
@@ -81,7 +79,7 @@ class Model {
       this.#trace.push(`${device.name} ${name}`);
       await action();
     };
-    if (choice < 4 && !this.#site.isMixed) await this.#command(`${device.name}/r`, true, true);
+    if (choice < 4) await this.#command(`${device.name}/r`, true, true);
     else if (choice < 36)
       await this.#command(random.pick(['@all', ...['a', 'a', 'b'].map((leaf) => `${device.name}/${leaf}`)]));
     else if (choice < 40) await act('cancel', () => this.#cancel(device));
@@ -101,7 +99,7 @@ class Model {
     for (const { name } of this.#devices) await this.#command(`${name}/a`);
     await this.#site.restart(nodeIndex);
     for (const device of [...this.#devices, ...this.#removed]) {
-      if (!this.#site.isMixed) device.note('crash');
+      device.note('crash');
       device.cut();
     }
     this.#backend = undefined;
@@ -135,12 +133,11 @@ class Model {
         return own.filter((each) => !isTrue(each, command)).map((each) => `untrue: ${JSON.stringify(each)}`);
       });
     };
-    if (!this.#site.isMixed)
-      await until('the receipts are complete', () => expect(findProblems()).toEqual([]), 20_000).catch(
-        () => {},
-      );
+    await until('the receipts are complete', () => expect(findProblems()).toEqual([]), 20_000).catch(
+      () => {},
+    );
     const problems = devices.flatMap(({ name, violations }) => violations.map((each) => `${name}: ${each}`));
-    if (!this.#site.isMixed) problems.push(...findProblems());
+    problems.push(...findProblems());
     for (const device of devices) device.close();
     expect(problems, `seed ${this.#seed}:\n${this.#trace.join('\n')}\n`).toEqual([]);
     expect(commands.filter(([, { arrivals }]) => arrivals.length > 0).length).toBeGreaterThan(DEVICE_COUNT);
@@ -165,7 +162,7 @@ class Model {
 
   async #add(name: string): Promise<ModelledDevice> {
     expect(await this.#post('device-logins:add', { devices: [{ name, password: 'secret' }] })).toBe(200);
-    return new ModelledDevice(name, !this.#site.isMixed);
+    return new ModelledDevice(name);
   }
 
   /** The name goes to a new owner, which must get none of the old commands. */
@@ -182,9 +179,8 @@ class Model {
     device.note('cancel');
     device.note('cut');
     device.silence();
-    const statuses = this.#site.isMixed ? [200, 404] : [200];
     await until('the commands are cancelled', async () =>
-      expect(statuses).toContain(await this.#post(`mqtt/devices/${device.name}/messages:cancel`)),
+      expect(await this.#post(`mqtt/devices/${device.name}/messages:cancel`)).toBe(200),
     );
   }
 

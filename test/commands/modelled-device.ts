@@ -34,7 +34,6 @@ export interface Link {
 
 export class ModelledDevice {
   readonly name: string;
-  readonly checksOvertaking: boolean;
   /** In the order of sending. */
   readonly commands = new Map<string, Command>();
   readonly violations: string[] = [];
@@ -48,9 +47,7 @@ export class ModelledDevice {
   #qosMax = 0;
   readonly #links: Link[] = [];
 
-  /** @param checksOvertaking false if some nodes run a release that repeats a command after a later one at QoS 0 */
-  constructor(name: string, checksOvertaking: boolean) {
-    this.checksOvertaking = checksOvertaking;
+  constructor(name: string) {
     this.name = name;
   }
 
@@ -190,8 +187,7 @@ export class ModelledDevice {
     if (qos === 0 && arrivals.some(({ crashCount }) => crashCount === this.crashCount))
       fail('was repeated at QoS 0');
     const unrepeatable = later.find(isFinal);
-    if (!dup && unrepeatable !== undefined && this.checksOvertaking)
-      fail(`was repeated after ${unrepeatable.id}`);
+    if (!dup && unrepeatable !== undefined) fail(`was repeated after ${unrepeatable.id}`);
     const overtaker = later.find((each) => each.arrivals.length > 0);
     if (arrivals.length === 0 && overtaker !== undefined) fail(`followed ${overtaker.id}`);
     arrivals.push({ qos, crashCount: this.crashCount });

@@ -59,12 +59,14 @@ const CONDITIONS: Record<string, string> = {
     'The [system clock](../operations/clocks.md) is behind the stored time, has jumped ahead or disagrees with other nodes',
   'compaction-failing':
     'A partition cannot be compacted, for example for lack of [space](../operations/disk-space.md#full-disk)',
+  'commands-expired':
+    'An added device lost a command to the default [lifetime](../reference/command-reference.md#how-long-a-command-waits), in the last hour. Set `mqtt.keep_commands` to a duration',
   'commands-misaddressed':
     'In the last hour, a command had a [wrong key](../reference/command-reference.md#wrong-addresses), or asked for a receipt from a removed or unknown device',
   'commands-missed':
     'An added device without a session was offline when it was sent a command, in the last hour; see `mqtt.keep_commands`',
   'commands-too-large':
-    'An added device left a command above 128 bytes unacknowledged in five clean connections, in the last hour. Enlarge its buffer, or drop its waiting commands with `polylog devices cancel`',
+    'An added device left a command in a packet above 256 bytes unacknowledged in five clean connections, in the last hour. Enlarge its buffer, or drop its waiting commands with `polylog devices cancel`',
   'delayed-dropped': 'A delayed message was refused when it was due, in the last 15 minutes',
   'delayed-overdue': 'Due messages cannot be appended to their topic',
   'device-clock-wrong':

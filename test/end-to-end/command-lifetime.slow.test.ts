@@ -213,7 +213,7 @@ describe.each([
     }
     await publish(controller, 'commands/pump/b', { payload: '', retain: true });
     fleet.clock.skip(5 * MINUTE);
-    const replaced = kind === 'clean' ? [] : ['b-on', ''];
+    const replaced = kind === 'clean' ? [] : ['b-on', 'b-off', ''];
     await expectOnly(fleet, await wake(fleet, fields, qos), 'a-on', 'a-off', ...replaced);
   });
 
@@ -344,7 +344,7 @@ describe('a command that was reported as dropped', () => {
 
   test.each([
     ['status', 'raised', RAISED],
-    ['status', 'removed', 'keep_commands = true'],
+    ['status', 'removed', 'keep_commands = "0s"'],
     ['list', 'raised', RAISED],
   ] as const)('by its %s stays dropped when the lifetime is %s', async (report, _, settings) => {
     const fleet = await startOverdue();
@@ -366,7 +366,7 @@ describe('a command that was reported as dropped', () => {
 
   test('is reported as waiting while that cannot be stored', async () => {
     const fleet = await startOverdue();
-    spyOn(fleet.broker.hub.commandCutoff, 'raise').mockResolvedValue(false);
+    spyOn(fleet.broker.hub.commandCutoffs, 'raise').mockResolvedValue();
     expect(await fleet.get('commands/on?to=pump')).toMatchObject({ state: 'waiting' });
     expect(await statesOf(fleet)).toEqual(['on queued', 'recent queued']);
   });
@@ -418,9 +418,12 @@ describe('a command that was reported as dropped', () => {
   });
 });
 
-test('the search for last commands does not read a recent backlog', async () => {
+test.each([
+  [1, 0],
+  [50, 50],
+])('the look-ahead reads %i waiting command(s) at most once', async (length, expected) => {
   const fleet = await startPump();
-  const ids = Array.from({ length: 50 }, (_, index) => `${index}`);
+  const ids = Array.from({ length }, (_, index) => `${index}`);
   await Promise.all(ids.map((id) => fleet.command('pump', id)));
   const { visit } = Queues.prototype;
   let visitedCount = 0;
@@ -432,7 +435,7 @@ test('the search for last commands does not read a recent backlog', async () => 
     return visit.call(this, queue, count, selectionAt);
   });
   await expectOnly(fleet, await wake(fleet), ...ids);
-  expect(visitedCount).toBe(1);
+  expect(visitedCount).toBe(expected);
 });
 
 test('a wake-up does not wait for the receipts of other sessions that are ending', async () => {
@@ -501,13 +504,17 @@ describe('a slow device that stays connected', () => {
     await expectOnly(fleet, device, 'a', 'b', 'c', 'd');
   });
 
-  test('may subscribe late', async () => {
+  test('gets only recent commands if it subscribes late, and none ages afterwards', async () => {
     const fleet = await startPump();
     await fleet.command('pump', 'on');
-    const device = await fleet.logIn('pump', CLEAN);
+    const device = await fleet.logIn('pump', { ...CLEAN, properties: { receiveMaximum: 1 } }, 5);
+    await fleet.command('pump', 'old-open', undefined, 0);
     fleet.clock.skip(HOUR);
+    for (const id of ['a', 'b']) await fleet.command('pump/other', id);
+    await fleet.command('pump', 'open', undefined, 0);
     await subscribe(device, 'commands/pump/#');
-    await expectOnly(fleet, device, 'on');
+    fleet.clock.skip(HOUR);
+    await expectOnly(fleet, device, 'a', 'b', 'open');
   });
 });
 
@@ -614,7 +621,7 @@ test('devices send, the list of messages and the count of the queue show the exp
 });
 
 test('a reload sets the lifetime of an existing fleet', async () => {
-  const fleet = await startPump('keep_commands = true');
+  const fleet = await startPump('keep_commands = "0s"');
   await fleet.command('pump', 'unlimited');
   fleet.clock.skip(HOUR);
   const device = await wake(fleet);

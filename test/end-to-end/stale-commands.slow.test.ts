@@ -1,72 +1,19 @@
 // A waiting command never arrives stale, twice or against a later one.
-import type { IConnectPacket } from 'mqtt-packet';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
-import { inProcessPrincipal } from '../../protocols/access/principals.ts';
 import { CLEAN_SENDS_MAX, HELD_MAX } from '../../protocols/mqtt/commands/held-commands.ts';
 import { RepeatableCommands } from '../../protocols/mqtt/commands/repeatable-commands.ts';
 import { DurableSession } from '../../protocols/mqtt/persistence/durable-session.ts';
 import { Queues } from '../../protocols/mqtt/reader/queues.ts';
 import { RecordReader } from '../../protocols/mqtt/reader/record-reader.ts';
+import { CLEAN, drain, numbers, powerOff, produce, send, wake, wakeUp } from '../commands/traffic.ts';
 import { startCluster } from '../helpers/cluster.ts';
-import { type Connected, subscribe } from '../helpers/mqtt-operations.ts';
+import { subscribe } from '../helpers/mqtt-operations.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
 import { newDirectory, spyOn } from '../src/backup/points/fixture.ts';
 import { crashImageOf, expectCommands, Fleet, POLL, startFleet, tomlOf } from './added-fleet.ts';
 
 const KEY = 'keep_commands = true';
-const CLEAN = { clean: true };
 const SLOW = { timeout: 120_000 };
-const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, index) => `${from + index}`);
-
-/** Publishes in order. A payload's first word is its receipt ID, if it asks for one. */
-async function send(fleet: Fleet, target: string, payloads: string | string[], options = {}): Promise<void> {
-  const { qos = 1, retain = false, hasReceipt = false, expirySeconds } = options;
-  const { publisher } = fleet.broker.messaging!;
-  const results = await Promise.all(
-    [payloads].flat().map((payload) =>
-      publisher.publish(inProcessPrincipal(''), {
-        topic: `commands/${target}`,
-        payload: Buffer.from(payload),
-        qos,
-        retain,
-        expirySeconds,
-        userProperties: hasReceipt ? [['polylog.receipt', payload.split(' ')[0]]] : [],
-      }),
-    ),
-  );
-  for (const { refused } of results) expect(refused).toBeUndefined();
-  // A message at QoS 0 must be readable on every node before the device wakes, or it could arrive as a live one.
-  if (qos === 0) await fleet.awaitReadable('commands');
-}
-
-async function wake(fleet: Fleet, name: string, qos = 1, fields: Partial<IConnectPacket> = CLEAN) {
-  const device = await fleet.logIn(name, fields);
-  await subscribe(device, { topic: `commands/${name}/#`, qos });
-  return device;
-}
-
-/** Acknowledges everything up to a new command, and leaves. A retained message is marked with "!". */
-async function drain(fleet: Fleet, device: Connected, name: string): Promise<string[]> {
-  await send(fleet, `${name}/end`, 'end');
-  const payloads: string[] = [];
-  for (;;) {
-    const { payload, qos, messageId, retain } = await device.expect('publish');
-    if (qos > 0) device.send({ cmd: 'puback', messageId });
-    if (`${payload}` === 'end') break;
-    payloads.push(`${payload}${retain ? '!' : ''}`);
-  }
-  await fleet.leave(device, name);
-  return payloads;
-}
-
-async function wakeUp(fleet: Fleet, name: string, qos = 1, fields?: Partial<IConnectPacket>) {
-  return drain(fleet, await wake(fleet, name, qos, fields), name);
-}
-
-async function powerOff(fleet: Fleet, device: Connected, name: string): Promise<void> {
-  device.socket.destroy();
-  await fleet.awaitOffline(name);
-}
 
 describe.each([1, 3])('on %i node(s)', SLOW, (nodeCount) => {
   let fleet: Fleet;
@@ -339,19 +286,31 @@ describe.each([1, 3])('on %i node(s)', SLOW, (nodeCount) => {
   });
 });
 
-test('giving up a command of 128 bytes leaves the next one five attempts', SLOW, async () => {
-  const fleet = await startFleet(newDirectory(), KEY);
-  await fleet.add('board');
-  const payloads = ['a', 'b'].map((letter) => letter.repeat(128));
-  await send(fleet, 'board', payloads);
-  for (const payload of payloads)
-    for (let attempt = 0; attempt < CLEAN_SENDS_MAX; attempt++) {
+// The header, the topic and the packet ID take 21 bytes.
+test.each([
+  [200, 4, false],
+  [235, 4, false],
+  [236, 16, true],
+])(
+  'twenty failed connections give up commands of %i bytes %i times',
+  SLOW,
+  async (bytes, count, isBlamed) => {
+    const fleet = await startFleet(newDirectory(), KEY);
+    await fleet.add('board');
+    await send(
+      fleet,
+      'board',
+      numbers(30).map((id) => id.padEnd(bytes)),
+    );
+    for (let attempt = 0; attempt < 20; attempt++) {
       const device = await wake(fleet, 'board');
-      expect(`${(await device.expect('publish')).payload}`).toBe(payload);
+      await device.expect('publish');
       await powerOff(fleet, device, 'board');
     }
-  expect(JSON.stringify(await fleet.get('problems'))).not.toContain('commands-too-large');
-});
+    expect((await wakeUp(fleet, 'board')).map(Number)).toEqual(numbers(30 - count, count).map(Number));
+    expect(JSON.stringify(await fleet.get('problems')).includes('commands-too-large')).toBe(isBlamed);
+  },
+);
 
 test('a QoS 0 command follows one that was written to another partition', async () => {
   const fleet = await startFleet(newDirectory(), KEY);
@@ -359,12 +318,7 @@ test('a QoS 0 command follows one that was written to another partition', async 
   await send(fleet, 'relay', 'before', { qos: 0 });
   const { hub } = fleet.broker;
   const other = hub.topics.get('commands')!.partitions.find(({ logEndOffset }) => logEndOffset === 0)!;
-  const response = await fetch(`http://127.0.0.1:${fleet.port('api')}/api/v1/topics/commands/records`, {
-    method: 'POST',
-    headers: { authorization: `Basic ${btoa('admin:secret')}`, 'content-type': 'application/json' },
-    body: JSON.stringify({ key: 'commands/relay', value: 'ON', partition: other.partition }),
-  });
-  expect(response.ok, await response.text()).toBe(true);
+  await produce(fleet, 'relay', 'ON', { partition: other.partition });
   expect(other.logEndOffset).toBe(1);
   await send(fleet, 'relay', numbers(300), { qos: 0 });
   expect(await wakeUp(fleet, 'relay')).toEqual(['ON', '299']);
@@ -419,15 +373,23 @@ test('each QoS 0 command overtakes the unacknowledged ones on its topic, and no 
   expect(await wakeUp(fleet, 'relay')).toEqual(['auto']);
 });
 
-test('a stream of QoS 0 commands is not read to find its newest', SLOW, async () => {
-  const fleet = await startFleet(newDirectory(), KEY);
-  await fleet.add('dimmer');
-  await send(fleet, 'dimmer', 'ON');
-  await send(fleet, 'dimmer', numbers(5000), { qos: 0 });
-  const reads = spyOn(RecordReader.prototype, 'read');
-  expect(await wakeUp(fleet, 'dimmer')).toEqual(['ON', '4999']);
-  expect(reads.mock.calls.length).toBeLessThan(50);
-});
+test(
+  'a stream of QoS 0 commands is read once to find its newest, and only behind a waiting one',
+  SLOW,
+  async () => {
+    const fleet = await startFleet(newDirectory(), KEY);
+    await fleet.add('dimmer');
+    await send(fleet, 'dimmer', 'ON');
+    await send(fleet, 'dimmer', numbers(5000), { qos: 0 });
+    const reads = spyOn(RecordReader.prototype, 'read');
+    expect(await wakeUp(fleet, 'dimmer')).toEqual(['ON', '4999']);
+    expect(reads.mock.calls.length).toBeLessThan(5050);
+    await send(fleet, 'dimmer', numbers(5000), { qos: 0 });
+    reads.mockClear();
+    expect(await wakeUp(fleet, 'dimmer')).toEqual([]);
+    expect(reads.mock.calls.length).toBeLessThan(50);
+  },
+);
 
 test('every QoS 0 command behind a waiting one is sent if the queue cannot be searched', async () => {
   const fleet = await startFleet(newDirectory(), KEY);

@@ -265,7 +265,8 @@ export class FakeHub implements Hub {
   readonly queues = new LazyQueues(this);
   readonly clock = new TestClock(1_700_000_000_000);
   readonly arrivals = new ArrivalClock(this.clock);
-  readonly commandCutoff = { stamp: 0, lifetimeMs: 0, raise: async () => false };
+  readonly commandCutoffs = { current: {}, async raise() {}, async noteUpgrade() {} };
+  readonly unretained = { includes: () => false, add() {}, interrupt() {} };
   readonly log = new TestLog();
   readonly memory = createMemoryBudget(this.clock);
   readonly topics: FakeTopics;

@@ -6,11 +6,10 @@ import type { DeviceDeliveries, DeviceDelivery, Partition, Principal } from '../
 import type { TopicQuery } from '../../port/topic-index.ts';
 import { offsetBefore } from '../../records/lag.ts';
 import type { Context } from '../client.ts';
-import { type Forecast, forecastCommands } from '../commands/forecast.ts';
 import type { NodeDeliveries, SessionPositions } from '../devices/directory.ts';
 import { type RecentOutcome, topicTag } from '../outcomes/recent-outcomes.ts';
 import { QueueSearch } from '../reader/queue-search.ts';
-import type { QueuedMessage } from '../reader/queues.ts';
+import type { Forecast, QueuedMessage } from '../reader/queues.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 
 const MATCHES_MAX = 20;
@@ -188,11 +187,13 @@ class DeliverySearch {
       .flatMap(({ partitions }) =>
         partitions.map((log) => positionIn(log, starts.get(log) ?? log.highWatermark)),
       );
-    const forecast = isConnected ? undefined : await forecastCommands(this.#context, this.#clientId, session);
+    const forecast = isConnected
+      ? undefined
+      : await this.#context.forecasts.of(this.#clientId, session, true);
     const isRead = await queues.visit(
       queues.ofStored(
         this.#clientId,
-        { subscriptions, cursors, passedStamp: session.passedStamp, isConnected },
+        { subscriptions, cursors, passedStamp: session.passedStamp },
         session.owner,
       ),
       (found) => {
@@ -250,7 +251,7 @@ function rememberedStatus({ outcome, atMs }: RecentOutcome): Status {
     : statusOf('dropped', outcome, atMs);
 }
 
-function queuedStatus(verdict: Forecast, isConnected: boolean): Status {
+function queuedStatus(verdict: ReturnType<Forecast>, isConnected: boolean): Status {
   if (verdict === 'send' || (verdict === 'offline' && isConnected)) return statusOf('queued');
   // The rules can still change before the session reaches the message.
   return statusOf(verdict === 'not-authorized' ? 'queued' : 'dropped', verdict);

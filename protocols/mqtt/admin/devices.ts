@@ -11,8 +11,8 @@ import type {
   MqttDeviceAdmin,
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import { isSpared } from '../commands/forecast.ts';
 import { isUnused } from '../state-records/session-records.ts';
+import { commandLifetimes } from './command-lifetimes.ts';
 import { cancelForDevice } from './device-cancel.ts';
 import { listDeliveries, nodeDeliveries } from './device-deliveries.ts';
 import { type KnownDevice, lastConnectionOf, readDeviceDetail, readDeviceView } from './device-views.ts';
@@ -163,8 +163,8 @@ export function createDeviceAdmin(
     overtaken: () => overtaken.clientIds(),
     oversizedCommands: () => context.oversized.list(),
     missedCommands: async () => ({ names: await missed.names(), keepsCommands: options.keepCommands }),
-    commandLifetimeMs: () => options.commandLifetimeMs,
-    outlastsLifetime: (clientId, command) => isSpared(context, clientId, command),
+    expiredByDefault: () => context.expiredByDefault.list().map(({ name }) => name),
+    lifetimes: commandLifetimes(context),
     eventProblem: () => devices.eventProblem,
     receiptProblem: () => context.outcomes.receiptProblem,
     deliveries: (clientId, caller) => listDeliveries(context, clientId, caller),

@@ -5,7 +5,7 @@ import type { Scope } from '../../mapping/scopes.ts';
 import type { Partition, QueueSize } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import type { SessionContents } from '../persistence/session-store.ts';
-import type { Queue, QueueCount } from '../reader/queues.ts';
+import type { Forecast, Queue, QueueCount } from '../reader/queues.ts';
 import type { Session } from '../session/session.ts';
 
 /** The longest queue whose records are read to count it: for one session, and for each row of a list. */
@@ -87,12 +87,22 @@ export class QueueSizes {
       this.#context.dispatchers.queues.ofStored(clientId, stored),
       (stored.inflight ?? 0) + (stored.held?.length ?? 0),
       readMax,
+      () => this.#context.forecasts.of(clientId, stored),
     );
   }
 
-  async #measure(queue: Queue, inflight: number, readMax: number): Promise<MeasuredQueue> {
+  async #measure(
+    queue: Queue,
+    inflight: number,
+    readMax: number,
+    loadForecast?: () => Promise<Forecast | undefined>,
+  ): Promise<MeasuredQueue> {
     const { hub, dispatchers } = this.#context;
-    const counted = await withDeadline(hub.clock, COUNT_WAIT_MS, dispatchers.queues.count(queue, readMax));
+    const counted = await withDeadline(
+      hub.clock,
+      COUNT_WAIT_MS,
+      dispatchers.queues.count(queue, readMax, loadForecast),
+    );
     return toMeasured(counted === 'deadline' ? dispatchers.queues.estimate(queue) : counted, inflight);
   }
 }

@@ -3,10 +3,8 @@
 
 import { matchesFilter } from '../../mapping/topic-filter.ts';
 import type { Timer } from '../../port/index.ts';
-import type { Dispatchers } from '../delivery/dispatchers.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import type { StoredRecords } from '../persistence/session-store.ts';
-import { lifetimeOf } from '../reader/command-lifetime.ts';
 import type { DecodedRecord } from '../reader/decoded-record.ts';
 import type { QueueCursor } from '../reader/queue-cursor.ts';
 import { deliveredQos } from '../reader/rule.ts';
@@ -16,6 +14,7 @@ import { CommandPause } from '../session/command-pause.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { HeldCommand, QueueNotes } from '../state-records/held-record.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
+import { toLogPosition } from '../state-records/position-snapshot.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import { type Delivery, scanSubscriptions } from '../subscriptions/deliveries.ts';
 import { type Origin, sessionCursor } from '../subscriptions/log-source.ts';
@@ -29,18 +28,20 @@ import {
 } from './command-filters.ts';
 import { CommandSender } from './command-sender.ts';
 import { HeldCommands, type HeldHost } from './held-commands.ts';
+import type { Lifetime } from './lifetime.ts';
 
 /** Firmware may send one SUBSCRIBE for each filter. Any other packet this long after the latest shows that it has finished. */
 export const NEXT_SUBSCRIBE_WAIT_MS = 10_000;
 /** A device that powers off looks like a link that is lost between two SUBSCRIBEs, so only this many such ends count as one. */
 export const LOST_LINKS_MAX = 5;
 
-const LIVE = { sends: 0, wasOffline: false };
-const QUEUED = { sends: 0, wasOffline: true };
 const NO_FILTERS: readonly string[] = [];
 
-export interface QueueHost extends HeldHost {
-  readonly dispatchers: Dispatchers;
+export interface QueueRules {
+  /** Whether `mqtt.keep_commands` applies. */
+  readonly isKept: boolean;
+  /** Returns a lifetime that is measured now. Absent if the session's commands do not expire. */
+  readonly lifetime: (() => Lifetime) | undefined;
 }
 
 export class CommandQueue implements CommandListener<Session> {
@@ -48,9 +49,12 @@ export class CommandQueue implements CommandListener<Session> {
   readonly isFirstConnection: boolean;
   readonly pause = new CommandPause();
   readonly #session: Session;
-  readonly #host: QueueHost;
+  readonly #host: HeldHost;
   readonly #isKept: boolean;
+  readonly #hasLifetime: boolean;
+  /** The commands that wait at any QoS, and those to which any rule applies. */
   readonly #topics: CommandTopics;
+  readonly #commands: CommandTopics;
   readonly #held: HeldCommands;
   readonly #sender: CommandSender;
   /** See `QueueNotes.declinedFilters`. */
@@ -71,8 +75,7 @@ export class CommandQueue implements CommandListener<Session> {
   #hasNewSubscriptions = false;
   #fullTimer: Timer | undefined;
 
-  /** @param isKept whether `mqtt.keep_commands` applies */
-  constructor(session: Session, stored: StoredRecords, isKept: boolean, host: QueueHost) {
+  constructor(session: Session, stored: StoredRecords, { isKept, lifetime }: QueueRules, host: HeldHost) {
     const { isPrepared, isQueueOnly, hasConnected, wasPrepared } = stored.session;
     const prepared = wasPrepared ? stored.subscriptions.filter((each) => each.isPrepared) : [];
     this.#session = session;
@@ -83,16 +86,23 @@ export class CommandQueue implements CommandListener<Session> {
     for (const { filter, waitCount = 0 } of prepared) this.#filters.set(filter, waitCount);
     this.#unclaimed = [...this.#filters.keys()];
     this.#topics = isKept ? allCommandTopics(host.hub) : new CommandTopics(this.#unclaimed);
+    this.#hasLifetime = lifetime !== undefined;
+    this.#commands = !isKept && lifetime ? allCommandTopics(host.hub) : this.#topics;
     const startsClean = this.isTransient || (isKept && session.connectInfo?.clean === true);
     this.#permanent = startsClean ? baseFilters(host.hub, session.clientId) : [];
     const notes = stored.delivery.notes ?? {};
     this.#declined = notes.declinedFilters ?? NO_FILTERS;
-    this.#sender = new CommandSender(session, notes, host, (filter) => !this.isUnclaimed(filter));
+    this.#sender = new CommandSender(session, notes, host, {
+      commands: this.#commands,
+      kept: isKept || prepared.length > 0 ? this.#topics : undefined,
+      held: () => this.#held.toStored(),
+      isOwn: (filter) => session.subscriptions.has(filter) && !this.isUnclaimed(filter),
+      lifetime: () => lifetime?.(),
+    });
     this.#held = new HeldCommands(session, stored.delivery.held ?? [], host, {
       pause: this.pause,
       deliveryOf: (topic) => this.#ownDelivery(topic),
       sender: this.#sender,
-      commandFilters: () => [...session.subscriptions.keys()].flatMap((filter) => this.partsOf(filter)),
     });
     if (isPrepared) return;
     const hasWaited = [...this.#filters.values()].some((count) => count > 0);
@@ -104,40 +114,35 @@ export class CommandQueue implements CommandListener<Session> {
     return this.#phase === 'new';
   }
 
+  get isIdle(): boolean {
+    return this.awaitsSubscription && this.#session.remainders.length === 0;
+  }
+
   get isSending(): boolean {
-    return this.#held.blocksStream || this.#sender.retained.pending !== undefined;
+    return this.#held.blocksStream || this.#sender.pending !== undefined;
   }
 
   get hasOldBacklog(): boolean {
     const { cursors } = this.#host.queues.ofSession(this.#session);
     const isOld = ({ source, offset, offlineEnd }: QueueCursor) =>
-      offset < offlineEnd || this.#sender.precedesClaim(source.partition, offset);
+      offset < offlineEnd || this.#sender.precedesClaim(toLogPosition(source, offset));
     return cursors.some(isOld) || this.#held.hasOldDue;
   }
 
-  onResent(topicName: string, packetId: number): void {
-    if (!this.includes({ topicName })) return;
-    this.#sender.followers.noteResent(topicName);
-    this.#sender.repeatable.add(topicName, packetId);
+  expiresInFlight(origin: Origin): boolean {
+    const record = origin as DecodedRecord;
+    return this.#commands.includes(record.message) && this.#sender.expiresInFlight(record);
+  }
+
+  onResending(origin: Origin, packetId: number): void {
+    const record = origin as DecodedRecord;
+    if (this.#commands.includes(record.message)) this.#sender.noteResending(record, packetId);
   }
 
   prepare(): Promise<void> | undefined {
-    const session = this.#session;
-    const { queues, dispatchers } = this.#host;
-    const { cursors } = queues.ofSession(session);
-    if (session.closed) return undefined;
-    const held = this.#held.toStored();
-    if (!cursors.some((cursor) => cursor.mayHaveOfflineQos0) && !held.some(({ isAtQos0 }) => isAtQos0))
-      return void this.#sender.followers.clear();
-    return this.#sender.followers.find(this.#host, {
-      clientId: session.clientId,
-      owner: session.principal,
-      lifetime: lifetimeOf(session),
-      scope: this,
-      subscriptions: dispatchers.storedSubscriptions(session, [...session.subscriptions.keys()]),
-      cursors,
-      held,
-    });
+    const { lookAhead } = this.#sender;
+    lookAhead.begin();
+    return this.#session.inFlight.size > 0 ? lookAhead.read() : undefined;
   }
 
   start(): void {
@@ -161,13 +166,13 @@ export class CommandQueue implements CommandListener<Session> {
   }
 
   notes(): QueueNotes | undefined {
-    const session = this.#session;
-    const hasBacklog = this.#held.hasDue || !!session.lag?.queueCursors().length;
-    const hasUnfinished = hasBacklog || this.#held.count + session.inFlight.size > 0;
-    if (!hasUnfinished && this.#phase === 'finished') this.#sender.onDrained();
+    const hasPassed = this.#held.count + this.#session.inFlight.size > 0;
     const declinedFilters = this.#declined.filter((filter) => this.#filters.has(filter));
     const notes = {
-      ...this.#sender.toStored(hasBacklog, hasUnfinished),
+      ...this.#sender.toStored(hasPassed, {
+        isTransient: this.isTransient,
+        hasSubscribed: this.#phase === 'finished',
+      }),
       ...(declinedFilters.length > 0 && { declinedFilters }),
     };
     return Object.keys(notes).length > 0 ? notes : undefined;
@@ -175,12 +180,7 @@ export class CommandQueue implements CommandListener<Session> {
 
   keepsOffline(origin: Origin): boolean {
     const record = origin as DecodedRecord;
-    const { message } = record;
-    if (!this.includes(message) || this.#isReplay(record)) return false;
-    if (this.#sender.followers.includes(record)) return true;
-    // A new subscription gets it as a retained message anyway, so it is kept only for its receipt.
-    if (!message.retain || message.receiptId === undefined) return false;
-    return this.#ownDelivery(message.topicName) === undefined || this.#sender.precedesSubscription(record);
+    return this.includes(record.message) && !this.#isReplay(record);
   }
 
   isOutdated(topic: string, retained: Origin): boolean {
@@ -202,7 +202,7 @@ export class CommandQueue implements CommandListener<Session> {
     const isPrepared = this.#unclaimed.some((filter) => matchesFilter(filter, topic));
     const own = isPrepared ? this.#ownDelivery(topic) : matched;
     if (own === undefined) return this.#isReplay(record) || this.#passOver(record);
-    if (this.includes(message) && !this.#isReplay(record)) return this.#offerCommand(record, own);
+    if (this.#commands.includes(message) && !this.#isReplay(record)) return this.#offerCommand(record, own);
     return !this.isSending && record.send(this.#session, own, record);
   }
 
@@ -210,14 +210,15 @@ export class CommandQueue implements CommandListener<Session> {
     const session = this.#session;
     const sender = this.#sender;
     const { message, wasOffline } = record;
-    const isWithdrawn = sender.isWithdrawn(record, delivery, wasOffline);
-    if (isWithdrawn !== false) return isWithdrawn === true && record.drop(session, 'replaced');
-    if (deliveredQos(session, delivery, message) === 0) {
-      // The held commands are stored as sent first, so that no crash repeats one.
-      if (message.qos > 0 || wasOffline || sender.waitsForWrite(message.topicName))
-        return this.#held.add(record, true);
-    }
-    return !this.isSending && sender.send(record, delivery, record, wasOffline ? QUEUED : LIVE);
+    // The held commands are stored as sent first, so that no crash repeats one.
+    const isHeld =
+      deliveredQos(session, delivery, message) === 0 &&
+      this.includes(message) &&
+      (message.qos > 0 || wasOffline || sender.waitsForWrite(message.topicName));
+    if (!isHeld && this.isSending) return false;
+    const fate = sender.decide(record, delivery, wasOffline, !isHeld);
+    if (fate !== 'send') return fate !== 'wait' && record.drop(session, fate);
+    return isHeld ? this.#held.add(record, true) : sender.send(record, delivery, record, 0, wasOffline);
   }
 
   allowsRuns(topicName: string, hasQos: boolean): boolean {
@@ -252,6 +253,7 @@ export class CommandQueue implements CommandListener<Session> {
     this.#hasMovedOn = true;
     this.#sender.onUnsubscribed(filter);
     if (this.#phase !== 'subscribing') this.#beginSubscribing();
+    this.#session.lag?.resume();
     if (this.isUnclaimed(filter)) return false;
     const isQueued = this.#filters.has(filter) || this.#permanent.includes(filter);
     if (!isQueued || !this.#session.subscriptions.has(filter)) return undefined;
@@ -276,6 +278,7 @@ export class CommandQueue implements CommandListener<Session> {
   end(): void {
     this.#fullTimer?.cancel();
     this.#held.stop();
+    this.#sender.lookAhead.clear();
     this.pause.end();
     if (this.#phase === 'new') return;
     // Newer unmatched commands must not keep the filters of a persistent session beyond their own count.
@@ -309,6 +312,8 @@ export class CommandQueue implements CommandListener<Session> {
   /** Handles a command that none of the device's own filters matches. */
   #passOver(record: DecodedRecord): boolean {
     if (this.#phase === 'new') return false;
+    const fate = this.#sender.decide(record, undefined, record.wasOffline, false);
+    if (fate !== 'send') return fate !== 'wait' && record.drop(this.#session, fate);
     const topics = new Set([record.message.topicName]);
     if (this.#phase !== 'subscribing' || this.#filtersOf(topics, this.#overflowed).length > 0)
       return record.drop(this.#session, 'unsubscribed');
@@ -397,7 +402,7 @@ export class CommandQueue implements CommandListener<Session> {
     }
     if (waitsMax > 0) return;
     this.#phase = 'finished';
-    if (!this.#isKept && !this.isTransient) session.commands = undefined;
+    if (!this.#isKept && !this.isTransient && !this.#hasLifetime) session.commands = undefined;
   }
 
   #isWanted(filter: string): boolean {

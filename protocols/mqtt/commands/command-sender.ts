@@ -1,136 +1,193 @@
-// Decides whether a command that the device has subscribed to is sent, and sends it. It serves both the session's
-// cursors and the held commands. README.md has the rules.
+// Applies the rules to the commands of a connected device, and sends them. It serves the session's cursors, its held
+// commands and its resends.
+import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
-import { matchesFilter } from '../../mapping/topic-filter.ts';
-import type { Partition } from '../../port/index.ts';
+import { packetLength } from '../packets/publish-writer.ts';
 import type { DecodedRecord } from '../reader/decoded-record.ts';
 import { readableEndOf } from '../reader/log-reads.ts';
 import { deliveredQos } from '../reader/rule.ts';
 import type { Session } from '../session/session.ts';
-import type { HeldCommand, QueueNotes } from '../state-records/held-record.ts';
+import { owedNotesOf, owedTopicsOf, type QueueNotes } from '../state-records/held-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
-import { isSamePartition } from '../state-records/stamped-position.ts';
+import { type StampedPosition, stampedPositionOf } from '../state-records/stamped-position.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { Origin } from '../subscriptions/log-source.ts';
-import type { FollowerHost } from './find-followers.ts';
-import { Followers } from './followers.ts';
-import { type OversizedDevices, SMALL_BYTES_MAX } from './oversized-devices.ts';
+import { type Claim, claimOf, isBefore } from './claims.ts';
+import type { Lifetime } from './lifetime.ts';
+import { LookAhead, type LookAheadHost, type LookAheadOwner } from './look-ahead.ts';
+import { OwedTopics } from './owed-topics.ts';
+import type { RecentDevices } from './recent-devices.ts';
 import { RepeatableCommands } from './repeatable-commands.ts';
-import { RetainedCommands } from './retained-commands.ts';
+import { commandOf, RetainedCommands, retentionOf } from './retained-commands.ts';
+import { type Fate, fateOf, hasLater } from './rules.ts';
 
 const WRITE_INTERVAL_MS = 1000;
+/** The receive buffer of small firmware, such as PubSubClient's default. */
+const SMALL_PACKET_BYTES_MAX = 256;
+const NO_PACKET = Buffer.alloc(0);
 
-export interface SenderHost extends FollowerHost {
-  readonly oversized: OversizedDevices;
+export interface SenderHost extends LookAheadHost {
+  readonly oversized: RecentDevices;
+  readonly expiredByDefault: RecentDevices;
 }
 
-/** How a command has waited. */
-export interface Waiting extends Pick<HeldCommand, 'sends'> {
-  /** It is older than the connection. */
-  readonly wasOffline: boolean;
+export interface SenderOwner extends Pick<LookAheadOwner, 'commands' | 'kept' | 'held'> {
+  /** Whether the device itself has subscribed to a filter of the session. */
+  isOwn(filter: string): boolean;
+  /** One that is measured now. Undefined if none applies to the session. */
+  lifetime(): Lifetime | undefined;
 }
 
 export class CommandSender {
-  readonly followers: Followers;
+  readonly lookAhead: LookAhead;
+  readonly owed: OwedTopics;
   readonly repeatable: RepeatableCommands;
   readonly retained: RetainedCommands;
   readonly #session: Session;
   readonly #host: SenderHost;
-  readonly #isOwn: (filter: string) => boolean;
-  /** The log ends at which the device subscribed to each new filter, if commands waited then. */
-  #claims: Map<string, readonly LogPosition[]> | undefined;
-  /** The latest result of {@link precedesSubscription}: the offset at which the topic's subscriptions begin. */
-  #latest: { readonly topicName: string; readonly source: Partition; readonly end: number } | undefined;
+  readonly #owner: SenderOwner;
+  /** That of the CONNECT, and that of the latest SUBSCRIBE. */
+  readonly #lifetime: Lifetime | undefined;
+  #latestLifetime: Lifetime | undefined;
+  /** By filter, for those that found waiting commands. */
+  readonly #claims = new LazyMap<string, Claim>();
+  /** See {@link owedTopicsOf}. */
+  #possiblyOwed: Map<string, number> | undefined;
   #nextWriteAtMs = 0;
   #oversized: QueueNotes['oversized'];
 
-  /** @param isOwn whether the device itself has subscribed to a filter of the session */
-  constructor(session: Session, notes: QueueNotes, host: SenderHost, isOwn: (filter: string) => boolean) {
+  constructor(session: Session, notes: QueueNotes, host: SenderHost, owner: SenderOwner) {
     this.#session = session;
     this.#host = host;
-    this.#isOwn = isOwn;
+    this.#owner = owner;
+    this.#lifetime = this.#latestLifetime = owner.lifetime();
+    for (const claim of notes.claims ?? []) this.#claims.set(claim.filter, claim);
+    const { chunks, possible } = owedTopicsOf(notes);
+    this.#possiblyOwed = possible;
     this.#oversized = notes.oversized;
-    this.followers = new Followers(notes.owedTopics);
+    this.owed = new OwedTopics(session, chunks);
+    this.lookAhead = new LookAhead(session, host, { ...owner, owed: this.owed, possiblyOwed: possible });
     this.repeatable = new RepeatableCommands(session);
     this.retained = new RetainedCommands(session, host);
   }
 
+  /** Set after a method has returned `wait`. `Lag.resume` follows. Never rejects. */
+  get pending(): Promise<void> | undefined {
+    return this.lookAhead.pending ?? this.retained.pending;
+  }
+
   /** @param added the device's new filters, if commands wait */
   onSubscribed(added: readonly string[]): void {
-    this.#latest = undefined;
     this.retained.onSubscribed();
-    if (added.length === 0) return;
-    const ends = this.#endsOf(this.#session.lag?.scope?.partitions ?? []);
-    this.#claims ??= new Map();
-    for (const filter of added) this.#claims.set(filter, ends);
+    const lifetime = this.#owner.lifetime();
+    this.#latestLifetime = lifetime;
+    const filters = added.filter((filter) => this.#owner.commands.partsOf(filter).length > 0);
+    const ends = filters.length > 0 ? this.#logEnds() : [];
+    for (const filter of filters) {
+      this.#claims.delete(filter);
+      this.#claims.set(filter, { filter, ends, lifetime });
+    }
   }
 
   onUnsubscribed(filter: string): void {
-    this.#latest = undefined;
-    this.#claims?.delete(filter);
+    this.#claims.delete(filter);
     this.retained.forgetOutdated();
   }
 
-  /** Call when no command waits or is in flight. */
-  onDrained(): void {
-    this.#claims = this.#oversized = undefined;
-    this.followers.clear();
-  }
-
-  /**
-   * @param hasBacklog whether commands have yet to be sent
-   * @param hasUnfinished whether any have yet to be sent or acknowledged
-   */
-  toStored(hasBacklog: boolean, hasUnfinished: boolean): QueueNotes {
-    const owedTopics = hasBacklog ? this.followers.toStored() : [];
+  /** @param hasPassed whether commands behind the cursors have yet to be sent or acknowledged */
+  toStored(
+    hasPassed: boolean,
+    { isTransient, hasSubscribed }: { isTransient: boolean; hasSubscribed: boolean },
+  ): QueueNotes {
+    if (!hasPassed && this.pending === undefined && this.lookAhead.isPassed) {
+      if (hasSubscribed) this.#claims.clear();
+      this.#oversized = this.#possiblyOwed = undefined;
+      this.owed.clear();
+      this.lookAhead.clear();
+      return {};
+    }
+    const claims = [...this.#claims.values()].flatMap(({ filter, ends }) =>
+      !isTransient && this.#owner.isOwn(filter) ? { filter, ends } : [],
+    );
     return {
-      ...(owedTopics.length > 0 && { owedTopics }),
-      ...(hasUnfinished && this.#oversized && { oversized: this.#oversized }),
+      ...owedNotesOf(this.owed.toStored(), this.#possiblyOwed),
+      ...(claims.length > 0 && { claims }),
+      ...(this.#oversized && { oversized: this.#oversized }),
     };
   }
 
-  /** Whether the command is older than all of the device's own subscriptions to its topic. */
-  precedesSubscription({ message: { topicName }, source, offset }: DecodedRecord): boolean {
-    if (this.#claims === undefined) return false;
-    if (this.#latest?.topicName !== topicName || this.#latest.source !== source) {
-      let end = Number.POSITIVE_INFINITY;
-      for (const filter of this.#session.subscriptions.keys())
-        if (this.#isOwn(filter) && matchesFilter(filter, topicName))
-          end = Math.min(
-            end,
-            this.#claims.get(filter)?.find((each) => isSamePartition(each, source))?.offset ?? 0,
-          );
-      this.#latest = { topicName, source, end };
-    }
-    return offset < this.#latest.end;
-  }
-
   /** Whether the record is older than a SUBSCRIBE that found waiting commands. */
-  precedesClaim(source: Omit<LogPosition, 'offset'>, offset: number): boolean {
-    for (const ends of this.#claims?.values() ?? [])
-      if (ends.some((end) => offset < end.offset && isSamePartition(end, source))) return true;
+  precedesClaim(position: LogPosition): boolean {
+    for (const { ends } of this.#claims.values()) if (isBefore(position, ends)) return true;
     return false;
   }
 
-  /** Whether the command is a retained one that was replaced or cleared, and that MQTT would not have queued. */
-  isWithdrawn(record: DecodedRecord, delivery: Delivery<Session>, wasOffline: boolean): boolean | 'wait' {
-    const { message } = record;
-    if (!message.retain) return false;
-    const isUnqueued = wasOffline && deliveredQos(this.#session, delivery, message) === 0;
-    return (isUnqueued || this.precedesSubscription(record)) && this.retained.isWithdrawn(record);
+  /**
+   * @param delivery undefined if the device has yet to subscribe to the command
+   * @param isNext whether it is sent now. Otherwise, the older commands that are held count as sent
+   */
+  decide(
+    record: DecodedRecord,
+    delivery: Delivery<Session> | undefined,
+    wasOffline: boolean,
+    isNext: boolean,
+  ): Fate | 'wait' {
+    const { message, stamp } = record;
+    const topic = message.topicName;
+    const claim = delivery && this.#claimOf(record);
+    const lifetime = delivery === undefined ? this.#latestLifetime : (claim?.lifetime ?? this.#lifetime);
+    if (!wasOffline && claim === undefined && !isOlder(stamp, lifetime)) return 'send';
+    const isSending = isNext && this.#session.hasCapacity;
+    if (!this.lookAhead.isReady(record, isSending)) return 'wait';
+    const qos = delivery ? deliveredQos(this.#session, delivery, message) : 0;
+    const isForMqtt = delivery !== undefined && claim === undefined && (qos > 0 || !wasOffline);
+    const retention = isForMqtt ? retentionOf(this.#host, record) : this.retained.retentionOf(record);
+    if (retention === 'wait') return retention;
+    const isQueued = isForMqtt && qos > 0 && !this.#session.commands?.isTransient;
+    const state = this.lookAhead.stateOf(topic);
+    const command = commandOf(record, retention);
+    const isOwed = this.owed.has(topic) || (!isNext && state?.first !== undefined);
+    const fate = fateOf(
+      command,
+      { wasOffline, isOwed, isOverdue: !!lifetime?.hasEnded(stamp, isQueued) },
+      state,
+    );
+    if (fate === 'expired' && command.expiry === 'none' && lifetime!.isDefault(stamp, isQueued))
+      this.#host.expiredByDefault.add(this.#session.clientId, payloadBytesOf(record));
+    return fate;
   }
 
-  /** Whether to send a QoS 0 command that arrived while the device was offline. Call after {@link isWithdrawn}. */
-  sendsOffline(record: DecodedRecord, delivery: Delivery<Session>): boolean {
-    if (!record.message.retain) return this.followers.isDue(record);
-    // In a session that was resumed at QoS 1, the older command would also arrive without the hub's queue.
-    if (!this.precedesSubscription(record)) return delivery.qos === 0 && this.followers.isDue(record);
-    return this.retained.subscriptionFor(record, delivery.qos) !== undefined || this.followers.isDue(record);
+  /** Whether the lifetime keeps a resumed session from sending an unacknowledged command again. */
+  expiresInFlight(record: DecodedRecord): boolean {
+    const command = commandOf(record, retentionOf(this.#host, record));
+    const isOverdue = !!this.#lifetime?.hasEnded(command.stamp, true);
+    const wait = { wasOffline: false, isOverdue, isOwed: this.owed.has(command.topic) };
+    return fateOf(command, wait, this.lookAhead.stateOf(command.topic)) !== 'send';
+  }
+
+  /** Call just before a resumed session sends a command again. */
+  noteResending(record: DecodedRecord, packetId: number): void {
+    const topic = record.message.topicName;
+    this.#noteSent(topic, this.#storeBeforeSending(record), packetId);
+    this.repeatable.add(topic, packetId);
+  }
+
+  /** Call when the cursors pass a command that is not sent yet. */
+  noteHeld(record: DecodedRecord): void {
+    const entryOf = () => this.#host.retained.find(record.message.topicName)?.entry;
+    this.lookAhead.noteHeld(commandOf(record, retentionOf(this.#host, record, entryOf)));
+  }
+
+  /** Call before the write that stores a command as sent at QoS 0. */
+  announce(topic: string, position: StampedPosition, wasOffline: boolean): void {
+    this.repeatable.overtake(topic);
+    if ((wasOffline || this.precedesClaim(position)) && this.#hasLater(topic, position))
+      this.owed.announce(topic);
   }
 
   /** Whether a crash could make the next connection send a live QoS 0 command again, after an older one. */
   isExposed(topic: string): boolean {
-    return this.followers.owes(topic) || this.repeatable.includes(topic);
+    return this.owed.has(topic) || this.repeatable.includes(topic);
   }
 
   /** Whether a live QoS 0 command waits for a write that prevents that. A stream of mixed QoS cannot wait for each. */
@@ -143,53 +200,101 @@ export class CommandSender {
   }
 
   /** Whether the command has had its only attempt, because the hub has given up one that was no larger. */
-  isOversized({ message, source, offset }: DecodedRecord, sends: number): boolean {
+  isOversized(record: DecodedRecord, sends: number): boolean {
     const { bytes = Number.POSITIVE_INFINITY, ends = [] } = this.#oversized ?? {};
-    if (sends === 0 || message.payloadEnd - message.payloadStart < bytes) return false;
-    return ends.some((end) => isSamePartition(end, source) && offset < end.offset);
+    if (sends === 0 || payloadBytesOf(record) < bytes || !this.#isLarge(record)) return false;
+    return isBefore(stampedPositionOf(record), ends);
   }
 
   /** The device has left a command unacknowledged in all of its attempts. */
-  noteGivenUp({ message }: DecodedRecord, commandFilters: readonly string[]): void {
-    const bytes = message.payloadEnd - message.payloadStart;
-    if (bytes <= SMALL_BYTES_MAX) return;
-    this.#oversized = {
-      bytes,
-      ends: this.#endsOf(mappingOf(this.#host.hub).scopes.of(commandFilters).partitions),
-    };
-    this.#host.oversized.add(this.#session.clientId, bytes);
+  noteGivenUp(record: DecodedRecord): void {
+    if (!this.#isLarge(record)) return;
+    this.#oversized = { bytes: payloadBytesOf(record), ends: this.#logEnds() };
+    this.#host.oversized.add(this.#session.clientId, this.#oversized.bytes);
   }
 
-  /** Returns false if the client is blocked, or `retained.pending` is set. */
-  send(record: DecodedRecord, delivery: Delivery<Session>, origin: Origin, waiting: Waiting): boolean {
+  /** Call after {@link decide}. Returns false if the client is blocked, or {@link pending} is set. */
+  send(
+    record: DecodedRecord,
+    delivery: Delivery<Session>,
+    origin: Origin,
+    sends: number,
+    wasOffline: boolean,
+  ): boolean {
     const session = this.#session;
     const { message, nowMs } = record;
     const topic = message.topicName;
-    const isEarly = this.precedesSubscription(record);
-    if (isEarly && !this.retained.admits(record)) return false;
+    const isEarly = this.#claimOf(record) !== undefined;
+    const hasWaited = wasOffline || isEarly || isOlder(record.stamp, this.#lifetime);
+    if ((hasWaited && !session.hasCapacity) || (isEarly && !this.retained.admits(record))) return false;
     const subscription = isEarly ? this.retained.subscriptionFor(record, delivery.qos) : undefined;
     const qos = deliveredQos(session, delivery, message);
     const { source, sourceOffset, logSource } = origin;
-    const counted =
-      qos === 0 ? origin : { source, sourceOffset, logSource, nowMs, commandSends: waiting.sends + 1 };
+    const counted = qos === 0 ? origin : { source, sourceOffset, logSource, nowMs, commandSends: sends + 1 };
     const inFlightCount = session.inFlight.size;
     const wasStored = session.durable?.isStored === true;
+    const isOverruled = hasWaited && this.#storeBeforeSending(record);
     // RETAIN is always set on messages sent for a new subscription [MQTT-3.3.1-8].
     if (!record.send(session, subscription ? { ...delivery, retainAsPublished: true } : delivery, counted))
       return false;
     subscription?.noteSent(topic);
-    if (message.qos === 0) this.followers.noteFollowed(record, waiting.wasOffline);
-    else this.followers.noteSent(topic, isEarly || waiting.wasOffline);
     if (qos > 0 && session.inFlight.size === inFlightCount) return true;
-    if (qos === 1) this.repeatable.add(topic, session.inFlight.lastPacketId, wasStored);
+    const packetId = qos === 0 ? 0 : session.inFlight.lastPacketId;
+    if (isOverruled || !this.#hasLater(topic, stampedPositionOf(record)))
+      this.#noteSent(topic, isOverruled, packetId);
+    if (qos === 1) this.repeatable.add(topic, packetId, wasStored);
     else this.repeatable.overtake(topic);
     return true;
   }
 
-  #endsOf(partitions: readonly Partition[]): LogPosition[] {
+  /** Returns whether the command has later ones. Its packet then waits until the topic is stored as owed. */
+  #storeBeforeSending(record: DecodedRecord): boolean {
+    const topic = record.message.topicName;
+    if (!this.#hasLater(topic, stampedPositionOf(record))) return false;
+    if (!this.owed.isListed(topic)) this.#session.durable!.hold(NO_PACKET);
+    return true;
+  }
+
+  #noteSent(topic: string, isOverruled: boolean, packetId: number): void {
+    if (isOverruled) this.owed.add(topic);
+    else this.owed.noteLastSent(topic, packetId);
+  }
+
+  #hasLater(topic: string, position: StampedPosition): boolean {
+    return !this.lookAhead.isComplete || hasLater(position, this.lookAhead.stateOf(topic)?.newest);
+  }
+
+  /** See {@link claimOf}. */
+  #claimOf(record: DecodedRecord): Claim | undefined {
+    if (this.#claims.size === 0) return undefined;
+    const position = stampedPositionOf(record);
+    if (!this.precedesClaim(position)) return undefined;
+    const filters = [...this.#session.subscriptions.keys()].filter((filter) => this.#owner.isOwn(filter));
+    return claimOf(this.#claims.view, filters, { ...position, topic: record.message.topicName });
+  }
+
+  #isLarge(record: DecodedRecord): boolean {
+    const { message } = record;
+    if (this.#session.version === 5) record.buildProperties();
+    const propertyBytes = this.#session.version === 5 ? 1 + message.propertiesLength : 0;
+    return (
+      packetLength(message.topic.length + 2 + propertyBytes + payloadBytesOf(record)) > SMALL_PACKET_BYTES_MAX
+    );
+  }
+
+  #logEnds(): LogPosition[] {
     const { mappings } = mappingOf(this.#host.hub);
-    return partitions.map((log) => {
+    return this.lookAhead.partitions.map((log) => {
       return { topicId: log.topicId, partition: log.partition, offset: readableEndOf(log, mappings) };
     });
   }
+}
+
+/** A partition that was unavailable at CONNECT can yield old commands as live ones. */
+function isOlder(stamp: number, lifetime: Lifetime | undefined): boolean {
+  return lifetime !== undefined && lifetime.ageMs(stamp) > 0;
+}
+
+function payloadBytesOf({ message }: DecodedRecord): number {
+  return message.payloadEnd - message.payloadStart;
 }

@@ -1,81 +1,115 @@
-// Tells an operator how the next connection of an offline device would treat a command, where the reader cannot.
-import type { Context } from '../client.ts';
+// Applies the rules to a stored session, to tell how its next connection would treat each command.
+
+import { matchesFilter } from '../../mapping/topic-filter.ts';
+import type { CutoffKind } from '../../port/hub.ts';
+import type { MqttOptions } from '../options.ts';
 import type { SessionContents } from '../persistence/session-store.ts';
-import type { QueuedMessage } from '../reader/queues.ts';
+import type { Forecast } from '../reader/queues.ts';
+import { isAddedDevice } from '../session/added-device.ts';
+import { owedTopicsOf } from '../state-records/held-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
-import { isSamePosition, stampedPositionOf } from '../state-records/stamped-position.ts';
-import { findFollowers } from './find-followers.ts';
-import { spareLastCommands } from './last-commands.ts';
-import { isWithdrawn, refreshRetained } from './retained-commands.ts';
+import { isSamePosition } from '../state-records/stamped-position.ts';
+import { Backlog, type BacklogHost } from './backlog.ts';
+import { claimOf } from './claims.ts';
+import { allCommandTopics, storedCommandTopics } from './command-filters.ts';
+import { Lifetime } from './lifetime.ts';
+import { commandOf, retentionOf } from './retained-commands.ts';
+import { type Command, fateOf, hasLater } from './rules.ts';
 
-export type Forecast = QueuedMessage['verdict'] | 'replaced';
+export type StoredCommands = Pick<
+  SessionContents,
+  'subscriptions' | 'cursors' | 'owner' | 'held' | 'notes' | 'inFlight'
+>;
 
-/** Returns undefined if no commands wait for the client. A persistent session is expected to be resumed. */
-export async function forecastCommands(
-  { hub, options, retained, dispatchers: { queues } }: Context,
-  clientId: string,
-  stored: Pick<SessionContents, 'subscriptions' | 'cursors' | 'owner' | 'held' | 'notes' | 'inFlight'>,
-): Promise<((item: QueuedMessage) => Forecast) | undefined> {
-  const { subscriptions, owner, held = [], inFlight = [], notes } = stored;
-  const { subscriber, cursors } = queues.ofStored(clientId, stored);
-  const { commands: scope, lifetime } = subscriber;
-  const host = { hub, queues, retained };
-  if (lifetime !== undefined) {
-    lifetime.restore(notes?.exemptions);
-    const { overdueStamp } = await spareLastCommands(host, lifetime, clientId, stored, cursors);
-    await hub.commandCutoff.raise(overdueStamp, options.commandLifetimeMs);
+export class Forecasts {
+  readonly #host: BacklogHost;
+  readonly #settings: MqttOptions;
+
+  constructor(host: BacklogHost, settings: MqttOptions) {
+    this.#host = host;
+    this.#settings = settings;
   }
-  // Until the cutoff has passed a command, a longer lifetime could revive it.
-  const isKept = ({ origin, message, verdict }: QueuedMessage) =>
-    lifetime !== undefined &&
-    (lifetime.spares(origin) ||
-      (verdict === 'expired' && message.remainingMs > 0 && origin.stamp > hub.commandCutoff.stamp));
-  if (scope === undefined) return lifetime && ((item) => (isKept(item) ? 'send' : item.verdict));
-  const owedTopics = notes?.owedTopics ?? [];
-  const waiting = {
-    clientId,
-    owner,
-    lifetime,
-    scope,
-    subscriptions,
-    cursors,
-    held: [...inFlight, ...held],
-    owedTopics,
-  };
-  const followers = await findFollowers(host, waiting);
-  await refreshRetained(host, subscriber.subscriptions.keys());
-  const isQueueOnly = subscriptions.every(({ isPrepared }) => isPrepared);
-  return (item) => {
-    if (isKept(item)) return 'send';
-    const { message, origin, mqttTopic, verdict, qos } = item;
-    const position = stampedPositionOf(origin);
-    const follower = followers?.get(mqttTopic);
-    if (verdict === 'offline' && follower?.isDue && isSamePosition(follower, position)) return 'send';
-    if (verdict !== 'send' || !message.retain || !scope.includes(message)) return verdict;
-    return (isQueueOnly || qos === 0) && isWithdrawn(position, retained.find(mqttTopic)?.entry)
-      ? 'replaced'
-      : verdict;
-  };
+
+  /** The lifetime of a connection that begins now. */
+  get lifetime(): Lifetime {
+    return new Lifetime(this.#host.hub, this.#settings);
+  }
+
+  /** Ends the lifetime of this command and all older ones for good, if it is overdue. Never rejects. */
+  async finalize(stamp: number): Promise<void> {
+    const due = this.lifetime.dueCutoff(stamp);
+    if (due !== undefined) await this.#host.hub.commandCutoffs.raise(due.kind, stamp, due.lifetimeMs);
+  }
+
+  /**
+   * Returns undefined if MQTT's own rules decide. A persistent session is expected to be resumed. Never rejects.
+   * @param isFinal drops only the commands that no later event can revive
+   */
+  async of(clientId: string, stored: StoredCommands, isFinal = false): Promise<Forecast | undefined> {
+    const host = this.#host;
+    const { hub, retained } = host;
+    const { notes, held = [], inFlight = [] } = stored;
+    const kept = storedCommandTopics(hub, this.#settings, clientId, stored.owner);
+    if (kept === undefined && !isAddedDevice(hub, clientId, stored.owner)) return undefined;
+    const commands = allCommandTopics(hub);
+    const isQueued = queuedByMqtt(stored);
+    const { chunks, possible } = owedTopicsOf(notes);
+    const owedTopics = new Set(chunks.flat());
+    const passed = [...inFlight.filter(({ awaited }) => awaited !== 'pubcomp'), ...held];
+    // MQTT requires a QoS 2 exchange to be completed, whatever its age.
+    const exchanges = inFlight.filter(({ awaited }) => awaited === 'pubrec');
+    const source = { ...stored, clientId, commands, kept, passed, owed: owedTopics, possiblyOwed: possible };
+    const { lifetime } = this;
+    const backlog = new Backlog();
+    const decide = (found: Command, isOwed: boolean) => {
+      const isForMqtt = isQueued(found);
+      const command =
+        isForMqtt && found.retention === 'withdrawn' ? { ...found, retention: 'current' as const } : found;
+      const isOverdue = lifetime[isFinal ? 'isFinal' : 'hasEnded'](command.stamp, isForMqtt);
+      const end = backlog.topics.get(command.topic);
+      // The commands after the newest plain one can all expire or be withdrawn.
+      const certainEnd = end?.newestPlain && { newest: end.newestPlain, newestPlain: end.newestPlain };
+      return fateOf(command, { wasOffline: true, isOverdue, isOwed }, isFinal ? certainEnd : end);
+    };
+    const overdue = new Map<CutoffKind, number>();
+    const isComplete = await backlog.read(host, source, (command, state) => {
+      const { stamp } = command;
+      const isSent =
+        exchanges.some((each) => isSamePosition(each, command)) || decide(command, false) === 'send';
+      if (isSent && !(state.first && hasLater(state.first, command))) state.first = command;
+      const kind = isFinal ? lifetime.dueCutoff(stamp)?.kind : undefined;
+      if (kind !== undefined) overdue.set(kind, Math.max(stamp, overdue.get(kind) ?? 0));
+      return true;
+    });
+    const { current } = hub.commandCutoffs;
+    for (const stamp of overdue.values()) await this.finalize(stamp);
+    if (hub.commandCutoffs.current !== current) return this.of(clientId, stored, isFinal);
+    return ({ origin, mqttTopic, verdict }) => {
+      const mayWait = verdict === 'send' || (verdict === 'offline' && kept !== undefined);
+      if (!mayWait || !commands.includes(origin.message)) return verdict;
+      const command = commandOf(
+        origin,
+        retentionOf(host, origin, () => retained.find(mqttTopic)?.entry),
+      );
+      const first = backlog.topics.get(mqttTopic)?.first;
+      const followsSent = first !== undefined && hasLater(first, command);
+      return decide(command, owedTopics.has(mqttTopic) || followsSent || (isFinal && !isComplete));
+    };
+  }
 }
 
-/** Whether the next connection of an offline device would get this command, although the lifetime has ended. True if in doubt. */
-export async function isSpared(
-  { hub, retained, sessions, dispatchers: { queues } }: Context,
-  clientId: string,
-  command: LogPosition,
-): Promise<boolean> {
-  const contents = await sessions.peek(clientId);
-  if (contents === undefined) return false;
-  const stored = { owner: sessions.entryOf(clientId)?.owner, ...contents };
-  const { subscriber, cursors } = queues.ofStored(clientId, stored);
-  const { lifetime } = subscriber;
-  if (lifetime === undefined) return false;
-  lifetime.restore(stored.notes?.exemptions);
-  await spareLastCommands({ hub, queues, retained }, lifetime, clientId, stored, cursors);
-  let isExempt = false;
-  const isRead = await queues.visitPositions([command], ({ origin }) => {
-    isExempt = lifetime.isExempt(origin);
-    return true;
-  });
-  return isExempt || !isRead;
+/** Returns whether MQTT itself queues a command for the stored session. */
+export function queuedByMqtt({
+  subscriptions,
+  notes,
+}: Pick<StoredCommands, 'subscriptions' | 'notes'>): (
+  command: LogPosition & Pick<Command, 'topic' | 'qos'>,
+) => boolean {
+  const own = subscriptions.filter(({ isPrepared }) => !isPrepared);
+  const filters = own.map(({ filter }) => filter);
+  const claims = new Map(notes?.claims?.map((claim) => [claim.filter, claim]));
+  return (command) =>
+    command.qos > 0 &&
+    own.some(({ filter, qos }) => qos > 0 && matchesFilter(filter, command.topic)) &&
+    claimOf(claims, filters, command) === undefined;
 }

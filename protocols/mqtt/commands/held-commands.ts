@@ -9,7 +9,6 @@ import { matchesFilter } from '../../mapping/topic-filter.ts';
 import type { DropReason } from '../outcomes/outcome.ts';
 import type { Outcomes } from '../outcomes/outcomes.ts';
 import type { EndedSessions } from '../persistence/ended-sessions.ts';
-import { isOutlived } from '../reader/command-lifetime.ts';
 import type { DecodedRecord } from '../reader/decoded-record.ts';
 import { deliveredQos } from '../reader/rule.ts';
 import { arrivalMs } from '../records/arrival-time.ts';
@@ -48,7 +47,6 @@ interface HeldOwner {
   /** Considers only the device's own subscriptions. */
   deliveryOf(topic: string): Delivery<Session> | undefined;
   readonly sender: CommandSender;
-  commandFilters(): readonly string[];
 }
 
 interface Entry {
@@ -108,8 +106,7 @@ export class HeldCommands {
   get hasOldDue(): boolean {
     return this.#entries.some(
       ({ command, topic, isDue, wasOffline }) =>
-        (topic === undefined || isDue) &&
-        (wasOffline || this.#owner.sender.precedesClaim(command, command.offset)),
+        (topic === undefined || isDue) && (wasOffline || this.#owner.sender.precedesClaim(command)),
     );
   }
 
@@ -134,6 +131,7 @@ export class HeldCommands {
   /** Nothing is sent afterwards, so the announced commands can be stored as unsent. */
   stop(): void {
     this.#isStopped = true;
+    this.#owner.sender.owed.takeBackAnnounced();
     this.#recount();
   }
 
@@ -152,6 +150,7 @@ export class HeldCommands {
     };
     this.#entries.push({ command, topic, qos, stamp, wasOffline, isDue, isAnnounced: false });
     this.#recount();
+    this.#owner.sender.noteHeld(record);
     this.#session.noteSkipped(record.logSource!);
     if (isDue) this.#wake();
     return true;
@@ -238,6 +237,7 @@ export class HeldCommands {
       await delay(clock, backOffMs(RETRY, this.#failureCount - 1));
     }
     this.#isRunning = false;
+    this.#owner.sender.owed.takeBackAnnounced();
     if (!session.closed) session.lag?.resume();
   }
 
@@ -271,7 +271,8 @@ export class HeldCommands {
       entry.topic = message.topicName;
       entry.qos = message.qos;
       entry.stamp = stamp;
-      entry.isDue = fateOf(entry.command) !== undefined || this.#owner.deliveryOf(entry.topic) !== undefined;
+      entry.isDue =
+        finalReasonOf(entry.command) !== undefined || this.#owner.deliveryOf(entry.topic) !== undefined;
       return !this.#isStopped;
     };
     // Neighbouring records share a read. Those that it does not find are then read one by one.
@@ -320,7 +321,7 @@ export class HeldCommands {
     if (announced.length === 0 || this.#isStopped) return;
     for (const entry of announced) {
       entry.isAnnounced = true;
-      this.#owner.sender.repeatable.overtake(entry.topic!);
+      this.#owner.sender.announce(entry.topic!, { ...entry.command, stamp: entry.stamp }, entry.wasOffline);
     }
     this.#durable.recordHeld();
     await this.#durable.whenStored();
@@ -329,11 +330,11 @@ export class HeldCommands {
   /** A packet that waits for a write is lost if the connection ends, although it counts as sent. */
   async #awaitCapacity(): Promise<void> {
     const session = this.#session;
-    const { retained } = this.#owner.sender;
+    const { sender } = this.#owner;
     while (!session.closed && !this.#isStopped) {
       if (this.#durable.isHolding) await this.#durable.whenStored();
       else if (!session.hasCapacity) await session.waitForCapacity();
-      else if (retained.pending !== undefined) await retained.pending;
+      else if (sender.pending !== undefined) await sender.pending;
       else return;
     }
   }
@@ -366,10 +367,12 @@ export class HeldCommands {
     const { sender } = this.#owner;
     const delivery = this.#owner.deliveryOf(message.topicName);
     const reason =
-      fateOf(command) ?? this.#obstacleOf(record) ?? (delivery && this.#refusalOf(entry, record, delivery));
+      finalReasonOf(command) ??
+      this.#obstacleOf(record) ??
+      (delivery && this.#refusalOf(entry, record, delivery));
     if (reason === 'wait') return;
     if (reason !== undefined) {
-      if (command.sends >= CLEAN_SENDS_MAX) sender.noteGivenUp(record, this.#owner.commandFilters());
+      if (command.sends >= CLEAN_SENDS_MAX) sender.noteGivenUp(record);
       this.#drop(entry, record, reason);
       return;
     }
@@ -384,8 +387,7 @@ export class HeldCommands {
     // A write to the socket can end the connection, whose final state must then lack the command.
     const index = this.#entries.indexOf(entry);
     this.#remove(entry);
-    if (sender.send(record, delivery, originOf(command), { ...command, wasOffline: entry.wasOffline }))
-      return;
+    if (sender.send(record, delivery, originOf(command), command.sends, entry.wasOffline)) return;
     entry.isDue = true;
     this.#entries.splice(index, 0, entry);
   }
@@ -397,10 +399,9 @@ export class HeldCommands {
     delivery: Delivery<Session>,
   ): DropReason | 'wait' | undefined {
     const { sender } = this.#owner;
-    const isWithdrawn = sender.isWithdrawn(record, delivery, wasOffline);
-    if (isWithdrawn !== false) return isWithdrawn === true ? 'replaced' : isWithdrawn;
+    const fate = sender.decide(record, delivery, wasOffline, true);
+    if (fate !== 'send') return fate;
     if (command.wasSent && deliveredQos(this.#session, delivery, record.message) === 0) return 'disconnected';
-    if (command.isAtQos0 && wasOffline && !sender.sendsOffline(record, delivery)) return 'offline';
     return sender.isOversized(record, command.sends) ? 'unacknowledged' : undefined;
   }
 
@@ -408,7 +409,7 @@ export class HeldCommands {
     const { hub, queues } = this.#host;
     const { message, source } = record;
     if (!this.#session.mayRead(message.topicName, source.topic)) return 'not-authorized';
-    if (message.remainingMs <= 0 || isOutlived(this.#session, record)) return 'expired';
+    if (message.remainingMs <= 0) return 'expired';
     const { queueAgeMaxMs } = queues.limitsOf(this.#session);
     const isTooOld = queueAgeMaxMs > 0 && arrivalMs(hub, record) < recordCutoffMs(hub.clock, queueAgeMaxMs);
     return isTooOld ? 'queue-limit' : undefined;
@@ -436,7 +437,7 @@ export class HeldCommands {
 }
 
 /** Why the command is dropped, whatever the device subscribes to. */
-function fateOf({ isUnrepeatable, sends }: HeldCommand): DropReason | undefined {
+function finalReasonOf({ isUnrepeatable, sends }: HeldCommand): DropReason | undefined {
   if (isUnrepeatable) return 'disconnected';
   return sends >= CLEAN_SENDS_MAX ? 'unacknowledged' : undefined;
 }

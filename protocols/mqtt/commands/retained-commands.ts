@@ -16,20 +16,48 @@ import {
   stampedPositionOf,
 } from '../state-records/stamped-position.ts';
 import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
+import type { Command } from './rules.ts';
 
 /** After this time, a retained index that is behind the logs is used as it is. */
 const REFRESH_MS_MAX = 2000;
-/** On further topics, a repeated SUBSCRIBE gets the retained message after newer commands. */
-const OUTDATED_MAX = 1024;
 
 interface RetainedHost {
   readonly hub: Hub;
   readonly retained: RetainedMessages;
 }
 
-/** @param entry the retained message of the command's topic. An older one shows that the command was never retained */
-export function isWithdrawn(command: StampedPosition, entry: RetainedEntry | undefined): boolean {
-  return entry === undefined || precedes(command, stampedPositionOf(entry));
+export function commandOf(record: DecodedRecord, retention: Command['retention']): Command {
+  const { source, offset, stamp } = record;
+  const { topicName: topic, qos, remainingMs } = record.message;
+  const expiry = remainingMs <= 0 ? 'passed' : Number.isFinite(remainingMs) ? 'pending' : 'none';
+  return {
+    topicId: source.topicId,
+    partition: source.partition,
+    offset,
+    stamp,
+    topic,
+    qos,
+    expiry,
+    retention,
+  };
+}
+
+/** @param entryOf returns the topic's retained message. Omit it where MQTT delivers replaced values too */
+export function retentionOf(
+  { hub }: RetainedHost,
+  record: DecodedRecord,
+  entryOf?: () => RetainedEntry | undefined,
+): Command['retention'] {
+  const { retain, payloadStart, payloadEnd } = record.message;
+  if (!retain) return 'none';
+  if (payloadStart === payloadEnd) return entryOf ? 'withdrawn' : 'current';
+  const position = stampedPositionOf(record);
+  const entry = entryOf?.();
+  if (entry !== undefined && isSamePosition(position, stampedPositionOf(entry))) return 'current';
+  if (hub.unretained.includes(position)) return 'none';
+  if (entryOf === undefined) return 'current';
+  // An older value shows that the command was never retained.
+  return entry === undefined || precedes(position, stampedPositionOf(entry)) ? 'withdrawn' : 'none';
 }
 
 /** Waits until the retained index has the acknowledged messages that match the filters. */
@@ -70,16 +98,15 @@ export class RetainedCommands {
     return outdated !== undefined && isSamePosition(outdated, positionOfOrigin(entry));
   }
 
-  /** @param record a command with the retain flag */
-  isWithdrawn(record: DecodedRecord): boolean | 'wait' {
-    const { topicName: topic, payloadStart, payloadEnd } = record.message;
-    if (payloadStart === payloadEnd) return true;
+  retentionOf(record: DecodedRecord): Command['retention'] | 'wait' {
+    const { topicName: topic, retain } = record.message;
+    if (!retain) return 'none';
     const subscriptions = this.#loadSubscriptions();
     if (subscriptions === undefined) return 'wait';
     const first = subscriptions.find((each) => each.matches(topic));
-    if (first !== undefined) return isWithdrawn(stampedPositionOf(record), first.entryOf(topic));
+    if (first !== undefined) return retentionOf(this.#host, record, () => first.entryOf(topic));
     if (this.#isRefreshed)
-      return isWithdrawn(stampedPositionOf(record), this.#host.retained.find(topic)?.entry);
+      return retentionOf(this.#host, record, () => this.#host.retained.find(topic)?.entry);
     this.#isRefreshed = true;
     this.#run(refreshRetained(this.#host, this.#session.subscriptions.keys()));
     return 'wait';
@@ -108,7 +135,7 @@ export class RetainedCommands {
       return false;
     }
     const own = subscriptions.find((each) => each.isSent(command.topic))?.valueOf(command.topic);
-    if (own !== undefined && precedes(own, command) && (this.#outdated?.size ?? 0) < OUTDATED_MAX)
+    if (own !== undefined && precedes(own, command))
       this.#outdated = (this.#outdated ?? new Map()).set(own.topic, own);
     return true;
   }

@@ -8,11 +8,12 @@ import type { DeviceQueues } from '../persistence/device-queues.ts';
 import type { EndReason } from '../persistence/ended-sessions.ts';
 import type { SessionLimits } from '../persistence/session-limits.ts';
 import type { SessionChanges, SessionStore, StoredRecords } from '../persistence/session-store.ts';
-import { lifetimeOf } from '../reader/command-lifetime.ts';
 import { PASSES_MAX } from '../reader/queue-reader.ts';
 import type { QueuedMessage } from '../reader/queues.ts';
+import { isAddedDevice } from '../session/added-device.ts';
 import type { Session } from '../session/session.ts';
 import { unacknowledgedCommands } from '../state-records/delivery-record.ts';
+import { isOwedChunk } from '../state-records/held-record.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import {
@@ -23,20 +24,26 @@ import {
   preparedSubscription,
   QUEUE_FILTERS_MAX,
 } from './command-filters.ts';
-import { CommandQueue, type QueueHost } from './command-queue.ts';
-import { spareLastCommands } from './last-commands.ts';
+import { CommandQueue } from './command-queue.ts';
+import type { HeldHost } from './held-commands.ts';
+import { Lifetime } from './lifetime.ts';
+import { SHARED_TOPICS_MAX } from './look-ahead.ts';
 import { findQueueStart, preparedSession } from './prepared-session.ts';
 
 export class StoredQueues implements DeviceQueues {
-  readonly #host: QueueHost;
+  readonly #host: HeldHost;
   readonly #settings: MqttOptions;
 
-  constructor(host: Omit<QueueHost, 'reads' | 'queues' | 'sharedHeld'>, settings: MqttOptions) {
+  constructor(
+    host: Omit<HeldHost, 'reads' | 'queues' | 'sharedHeld' | 'sharedTopics'>,
+    settings: MqttOptions,
+  ) {
     this.#host = {
       ...host,
       queues: host.dispatchers.queues,
       reads: new Semaphore(PASSES_MAX),
       sharedHeld: { count: 0 },
+      sharedTopics: new Semaphore(Number.POSITIVE_INFINITY, SHARED_TOPICS_MAX),
     };
     this.#settings = settings;
   }
@@ -49,30 +56,13 @@ export class StoredQueues implements DeviceQueues {
     const { isQueueOnly, wasPrepared } = stored.session;
     const isKept = isQueueOnly === true || this.keeps(session.clientId, session.principal);
     const hasPrepared = wasPrepared && stored.subscriptions.some(({ isPrepared }) => isPrepared);
-    if (!isKept && !hasPrepared && !stored.delivery.held?.length) return undefined;
-    return new CommandQueue(session, stored, isKept, this.#host);
-  }
-
-  applyLifetime(session: Session, { delivery }: StoredRecords): Promise<void> | undefined {
-    const lifetime = lifetimeOf(session);
-    if (lifetime === undefined) return undefined;
-    const { dispatchers, queues } = this.#host;
-    const { cursors } = queues.ofSession(session);
-    const { held = [], inFlight, notes } = delivery;
-    lifetime.restore(notes?.exemptions);
-    if (cursors.length + held.length + inFlight.length === 0) return undefined;
-    const subscriptions = dispatchers
-      .storedSubscriptions(session, [...session.subscriptions.keys()])
-      .map((each) => session.commands?.toStored(each) ?? each);
-    const commands = { subscriptions, owner: session.principal, held, inFlight };
-    return spareLastCommands(this.#host, lifetime, session.clientId, commands, cursors).then(
-      ({ hasExempted }) => {
-        if (!hasExempted || session.closed) return undefined;
-        // After a crash, the device may have an older command whose own expiry has since passed.
-        session.durable!.recordHeld();
-        return session.durable!.whenStored();
-      },
-    );
+    const { hub } = this.#host;
+    const expires =
+      (isKept || this.#settings.commandLifetimeMs > 0 || !!hub.commandCutoffs.current.all?.stamp) &&
+      isAddedDevice(hub, session.clientId, session.principal);
+    if (!isKept && !expires && !hasPrepared && !stored.delivery.held?.length) return undefined;
+    const lifetime = expires ? () => new Lifetime(hub, this.#settings) : undefined;
+    return new CommandQueue(session, stored, { isKept, lifetime }, this.#host);
   }
 
   async reset(
@@ -96,6 +86,7 @@ export class StoredQueues implements DeviceQueues {
     const problem = isOnlyCommands ? undefined : await ended.dropMessages(store, clientId, reason, keeps);
     if (problem !== undefined) return problem;
     const { disconnectedAtMs } = stored.session;
+    const removals = [...store.removals(clientId).subscriptions!].filter(([chunk]) => !isOwedChunk(chunk));
     return {
       ...queue,
       session: {
@@ -107,7 +98,7 @@ export class StoredQueues implements DeviceQueues {
         wasPrepared: true,
         hasConnected: true,
       },
-      subscriptions: new Map([...store.removals(clientId).subscriptions!, ...queue.subscriptions!]),
+      subscriptions: new Map([...removals, ...queue.subscriptions!]),
       delivery: { ...queue.delivery!, inFlight: [], held: [...unacknowledgedCommands(inFlight), ...held] },
       received: null,
     };

@@ -358,7 +358,7 @@ export class CatchUp implements Lag, QueueConsumer, RunGate {
     }
     if (this.#isSuspended() || this.#state === 'sending') return;
     this.#enter('blocked');
-    if (this.#session.retained?.blocksStream) return;
+    if (this.#session.retained?.blocksStream || this.#session.commands?.isIdle) return;
     this.#enter('sending');
     this.#passLoop ??= this.#runPasses();
   }

@@ -31,7 +31,6 @@ import { grantedExpirySeconds, requestedExpirySeconds } from '../persistence/ses
 import type { StoredRecords } from '../persistence/session-store.ts';
 import type { Attachment, Grant } from '../persistence/sessions.ts';
 import { PublishFlow } from '../publish/publish-flow.ts';
-import { lifetimeFor, setLifetime } from '../reader/command-lifetime.ts';
 import { CONNACK_3, REASON, REFUSALS_PROPERTY } from '../reason-codes.ts';
 import { keptTimeMs } from '../records/arrival-time.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';
@@ -396,8 +395,6 @@ function completeConnect(connect: ConnectAttempt, { attachment, records, isResum
   const accepted = newSession(connect, attachment);
   client.accept(accepted);
   client.authentication.onAccepted();
-  const { hub, options } = client.context;
-  setLifetime(accepted.session, lifetimeFor(hub, options, clientId, connect.principal));
   attachment.restore(accepted.session, records);
   if (records === undefined) return;
   if (isResumed) noteResumed(accepted.session);

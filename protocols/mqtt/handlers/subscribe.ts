@@ -73,9 +73,13 @@ export const subscribeHandler: PacketHandler = {
     const changed = grantedSubscriptions(client, packet, codes).filter(({ filter }) => !repeated.has(filter));
     const requests = retainedRequests(client, packet, codes);
     const filters = changed.map(({ filter }) => filter);
-    const newFilters = filters.filter(
-      (each) => !session.subscriptions.has(each) || session.commands?.isUnclaimed(each),
-    );
+    // MQTT queued nothing for a subscription at QoS 0, so raising that counts as subscribing anew.
+    const newFilters = changed.flatMap(({ filter, qos }) => {
+      const oldQos = session.commands?.isUnclaimed(filter)
+        ? undefined
+        : session.subscriptions.get(filter)?.qos;
+      return oldQos === undefined || (oldQos === 0 && qos > 0) ? filter : [];
+    });
     client.context.dispatchers.subscribe(changed);
     client.context.subscriptionLimits.noteChanged(session);
     joinGroups(client, packet, codes);

@@ -10,8 +10,6 @@ export interface DeviceQueues {
   keeps(clientId: string, user: Principal | undefined): boolean;
   /** Returns undefined if MQTT's own rules are all that the restored session needs. */
   attach(session: Session, stored: StoredRecords): Session['commands'];
-  /** Decides which commands `mqtt.command_lifetime` spares. Nothing may be sent meanwhile. Never rejects. */
-  applyLifetime(session: Session, stored: StoredRecords): Promise<void> | undefined;
   /**
    * Drops a session's other messages, and returns the changes that leave only its commands. Returns undefined if the
    * session must be deleted instead, or else why it cannot end yet. Rejects if it cannot be read.

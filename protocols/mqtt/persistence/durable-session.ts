@@ -4,7 +4,6 @@ import { assert } from '../../../storage/base/assert.ts';
 import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import type { AppendRejected, Hub, Partition } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
-import { lifetimeOf } from '../reader/command-lifetime.ts';
 import type { Session } from '../session/session.ts';
 import type { SentPosition, SessionPersistence } from '../session/session-persistence.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
@@ -14,7 +13,7 @@ import {
   type StoredInFlight,
   unacknowledgedCommands,
 } from '../state-records/delivery-record.ts';
-import { isEmptyHeldRecord, type QueueNotes } from '../state-records/held-record.ts';
+import { changedOwedChunks, isEmptyHeldRecord, type QueueNotes } from '../state-records/held-record.ts';
 import { byTopicPartition, type LogPosition, mergePositions } from '../state-records/log-positions.ts';
 import type { StoredSession, StoredWill } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
@@ -77,6 +76,8 @@ export class DurableSession implements SessionPersistence {
   #hasEndedRecord: boolean;
   /** Whether a record of held commands may exist. */
   #hasHeldRecord: boolean;
+  /** The owed topics of the last successful write. */
+  #storedOwed: QueueNotes['moreOwedTopics'];
   #drops: Promise<unknown> | undefined;
   /** The callers of {@link whenStored}, oldest first. */
   #waiters: (() => void)[] | undefined;
@@ -97,6 +98,7 @@ export class DurableSession implements SessionPersistence {
     this.#chunks = new SubscriptionChunks(stored.chunkByFilter);
     this.#hasEndedRecord = stored.ended !== undefined;
     this.#hasHeldRecord = stored.delivery.held !== undefined;
+    this.#storedOwed = stored.delivery.notes?.moreOwedTopics;
     this.#storage = storage;
     this.#host = host;
     this.sessionNumber = stored.session.sessionNumber;
@@ -286,6 +288,7 @@ export class DurableSession implements SessionPersistence {
     this.#pendingWrite = written;
     const failure = await written;
     if (failure === undefined) this.#unstoredChunks = undefined;
+    if (failure === undefined && changes.delivery) this.#storedOwed = changes.delivery.notes?.moreOwedTopics;
     if (failure === undefined && changes.ended?.length === 0) this.#hasEndedRecord = false;
     if (failure === undefined && changes.delivery?.held && isEmptyHeldRecord(changes.delivery))
       this.#hasHeldRecord = false;
@@ -383,6 +386,7 @@ export class DurableSession implements SessionPersistence {
       base: change?.base,
       sharedSnapshot: change?.sharedSnapshot,
       delivery,
+      owed: delivery && changedOwedChunks(this.#storedOwed, delivery.notes?.moreOwedTopics),
       received: undefined,
     };
   }
@@ -419,7 +423,7 @@ export class DurableSession implements SessionPersistence {
     }
     const waiting = this.#session.commands?.heldCommands() ?? [];
     const held = this.#isQueueOnly ? [...unacknowledgedCommands(inFlight), ...waiting] : waiting;
-    const notes = this.#takeNotes(inFlight.length + waiting.length > 0);
+    const notes = this.#session.commands?.notes();
     this.#hasHeldRecord ||= !isEmptyHeldRecord({ held, notes });
     return {
       cursors: cursors ?? (held.length > 0 ? [] : undefined),
@@ -433,15 +437,6 @@ export class DurableSession implements SessionPersistence {
       hasUnreportedSkips: this.#session.perClient.hasUnreportedSkips,
       checkpoint,
     };
-  }
-
-  #takeNotes(hasPassedMessages: boolean): QueueNotes | undefined {
-    const session = this.#session;
-    const notes = session.commands?.notes();
-    const exemptions = lifetimeOf(session)?.toStored(
-      hasPassedMessages || !!session.lag?.queueCursors().length,
-    );
-    return exemptions ? { ...notes, exemptions } : notes;
   }
 
   #unfinishedReplays(ends: Map<string, LogPosition>): LogPosition[] {

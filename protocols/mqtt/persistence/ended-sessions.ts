@@ -14,15 +14,14 @@ import type { Devices } from '../devices/devices.ts';
 import type { MqttOptions } from '../options.ts';
 import type { DropReason } from '../outcomes/outcome.ts';
 import type { Outcomes, Recipient } from '../outcomes/outcomes.ts';
-import { isOutlived } from '../reader/command-lifetime.ts';
 import { PASSES_MAX } from '../reader/queue-reader.ts';
-import type { Queue, QueuedMessage, Queues } from '../reader/queues.ts';
+import type { Forecast, Queue, QueuedMessage, Queues } from '../reader/queues.ts';
 import type { Session } from '../session/session.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
 import type { HeldCommand } from '../state-records/held-record.ts';
 import { byTopicPartition } from '../state-records/log-positions.ts';
 import type { IndexEntry } from './session-index.ts';
-import type { SessionStore } from './session-store.ts';
+import type { SessionContents, SessionStore } from './session-store.ts';
 
 export type EndReason = Extract<
   DropReason,
@@ -50,6 +49,7 @@ export interface Backlog {
   readonly isCurrent: boolean;
   /** Whether the session keeps this message of the queue. */
   keeps?(item: QueuedMessage): boolean;
+  readonly loadForecast?: (() => Promise<Forecast | undefined>) | undefined;
 }
 
 interface Scan {
@@ -70,6 +70,7 @@ interface EndedSessionsOptions {
   readonly queues: Queues;
   readonly outcomes: Outcomes;
   readonly devices: Devices;
+  readonly forecasts: { of(clientId: string, stored: SessionContents): Promise<Forecast | undefined> };
   readonly settings: Pick<MqttOptions, 'bridges'>;
 }
 
@@ -159,7 +160,7 @@ export class EndedSessions {
 
   /** Undefined if there is no session. Rejects if it cannot be read. */
   async readBacklog(store: SessionStore, clientId: string): Promise<Backlog | undefined> {
-    const { hub, queues } = this.#options;
+    const { hub, queues, forecasts } = this.#options;
     const stored = await store.peek(clientId);
     if (stored === undefined) return undefined;
     const filters = [...stored.subscriptions, ...(stored.ended ?? [])].flatMap(({ filter }) =>
@@ -167,7 +168,9 @@ export class EndedSessions {
     );
     const stale =
       (await hub.cluster.multiNode?.dataPlane.refreshScope(mappingOf(hub).scopes.of(filters))) ?? [];
+    let forecast: Promise<Forecast | undefined> | undefined;
     return {
+      loadForecast: () => (forecast ??= forecasts.of(clientId, stored)),
       queue: queues.ofStored(clientId, stored, store.index.get(clientId)?.owner),
       unacknowledged: stored.inFlight?.filter(({ awaited }) => awaited !== 'pubcomp') ?? [],
       held: stored.held,
@@ -254,7 +257,13 @@ export class EndedSessions {
     const { hub, queues, outcomes } = this.#options;
     const { client, reason } = scan;
     const drop = async (
-      { message, partition, offset, verdict, origin: { logSource } }: QueuedMessage,
+      {
+        message,
+        partition,
+        offset,
+        verdict,
+        origin: { logSource },
+      }: Omit<QueuedMessage, 'verdict'> & { readonly verdict: ReturnType<Forecast> },
       sent?: Pick<StoredInFlight, 'wantsReceipt'>,
     ) => {
       if (!(await proceeds())) return false;
@@ -281,18 +290,10 @@ export class EndedSessions {
       const isInPart = ({ message }: QueuedMessage) =>
         part === 'all' || (message.receiptId !== undefined) === (part === 'requests');
       client.replayEnds = undefined;
-      // Behind a waiting command, one at QoS 0 was waiting too; see commands/find-followers.ts.
-      const { commands } = backlog.queue.subscriber;
-      const waitingTopics = new Set<string>();
-      const noteWaiting = ({ message, mqttTopic, verdict }: QueuedMessage) => {
-        if (verdict === 'send' && waitingTopics.size < MESSAGES_MAX && commands?.includes(message))
-          waitingTopics.add(mqttTopic);
-      };
+      const forecast = (await backlog.loadForecast?.()) ?? (({ verdict }) => verdict);
       const dropHeld = async (item: QueuedMessage, command: HeldCommand) => {
-        noteWaiting(item);
         if (!isInPart(item)) return proceeds();
-        const isExpired = item.message.remainingMs <= 0 || isOutlived(backlog.queue.subscriber, item.origin);
-        const verdict = isExpired ? 'expired' : 'send';
+        const verdict = item.message.remainingMs <= 0 ? 'expired' : forecast(item);
         if (verdict === 'send' && !command.wasSent) scan.waitingCount++;
         return drop({ ...item, verdict }, command.wasSent ? { wantsReceipt: true } : undefined);
       };
@@ -301,11 +302,10 @@ export class EndedSessions {
       const dropQueued = async (item: QueuedMessage) => {
         // `keeps` tests every remaining filter.
         if (backlog.keeps !== undefined) await yieldIfDue('backlog', client.owner);
-        noteWaiting(item);
         if (!isInPart(item) || backlog.keeps?.(item)) return proceeds();
-        if (item.verdict === 'send' || item.verdict === 'not-authorized') scan.waitingCount++;
-        const isFollower = item.verdict === 'offline' && waitingTopics.has(item.mqttTopic);
-        return drop(isFollower ? { ...item, verdict: 'send' } : item);
+        const verdict = forecast(item);
+        if (verdict === 'send' || verdict === 'not-authorized') scan.waitingCount++;
+        return drop({ ...item, verdict });
       };
       const { queue } = backlog;
       const subscriber = { ...queue.subscriber, queryOptions: { onlyRequests: part === 'requests' } };
@@ -321,5 +321,5 @@ export class EndedSessions {
 
 function withoutCommands(backlog: Backlog, keeps: NonNullable<Backlog['keeps']>): Backlog {
   const unacknowledged = backlog.unacknowledged.filter(({ commandSends }) => !commandSends);
-  return { ...backlog, unacknowledged, held: [], keeps };
+  return { ...backlog, unacknowledged, held: [], keeps, loadForecast: undefined };
 }

@@ -85,11 +85,9 @@ async function catchUp(session: Session, stored: StoredRecords, options: Restore
   try {
     const sourceOf = dispatchers.sourceOf.bind(dispatchers);
     const resendOptions = { sourceOf, queues: dispatchers.queues, ...resumption };
-    const applying = options.commands.applyLifetime(session, stored);
-    if (applying !== undefined) await applying;
-    let postponed = await resendInFlight(session, stored.delivery.inFlight, resendOptions);
     const preparing = session.commands?.prepare();
     if (preparing !== undefined) await preparing;
+    let postponed = await resendInFlight(session, stored.delivery.inFlight, resendOptions);
     while (postponed.entries.length > 0 && !session.closed) {
       session.commands?.start();
       session.lag?.start(postponed.partitions);

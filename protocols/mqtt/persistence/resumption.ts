@@ -7,7 +7,6 @@ import { delay } from '../../../storage/base/timeout.ts';
 import { recordCutoffMs } from '../../../storage/base/wall-time.ts';
 import type { Hub, Partition, ReadResult } from '../../port/index.ts';
 import { isStateClosed } from '../errors.ts';
-import { isOutlived } from '../reader/command-lifetime.ts';
 import type { Queues } from '../reader/queues.ts';
 import type { RecordReader } from '../reader/record-reader.ts';
 import { arrivalMs } from '../records/arrival-time.ts';
@@ -125,8 +124,7 @@ async function resendPublish(
         // A retained message is the topic's current state, whatever its age.
         const ageMaxMs = entry.retain ? 0 : queues.limitsOf(session).queueAgeMaxMs;
         const isTooOld = ageMaxMs > 0 && arrivalMs(hub, reader) < recordCutoffMs(hub.clock, ageMaxMs);
-        const isExpired = !entry.retain && isOutlived(session, { message, stamp: reader.stamp, offset });
-        return resend(hub, session, entry, message, source.partition.topic, isTooOld, isExpired);
+        return resend(hub, session, entry, message, source.partition.topic, isTooOld, reader);
       }
     } finally {
       batches.release(source.partition, entry, range);
@@ -150,7 +148,7 @@ function resend(
   message: MessageView,
   kafkaTopic: string,
   isTooOld = false,
-  isExpired = false,
+  record?: RecordReader,
 ): 'blocked' | undefined {
   const { topicName, propertiesLength, payloadStart, payloadEnd } = message;
   const bytes = message.topic.length + propertiesLength + payloadEnd - payloadStart;
@@ -158,6 +156,7 @@ function resend(
   if (!reactivatePublish(session, packetId)) return undefined;
   // A QoS 2 exchange is completed, because the client may hold its packet ID [MQTT-4.3.3-7].
   const mayDrop = awaited === 'puback';
+  const isExpired = !retain && record !== undefined && session.commands?.expiresInFlight(record);
   if (!session.mayRead(topicName, kafkaTopic)) session.abandon(packetId, 'not-authorized', message);
   else if (mayDrop && (isExpired || message.remainingMs <= 0)) session.abandon(packetId, 'expired', message);
   else if (mayDrop && isTooOld) {
@@ -168,8 +167,8 @@ function resend(
       ...WITHOUT_SUBSCRIPTION,
       subscriber: session,
     };
+    if (record !== undefined) session.commands?.onResending(record, packetId);
     session.redeliver(message, packetId, retain, delivery);
-    session.commands?.onResent(topicName, packetId);
   }
   return undefined;
 }

@@ -12,7 +12,7 @@ import {
   snapshotIdOf,
 } from '../state-records/delivery-record.ts';
 import type { DeviceStateRecords } from '../state-records/device-state.ts';
-import { decodeHeld, encodeHeld, isEmptyHeldRecord } from '../state-records/held-record.ts';
+import { decodeHeld, encodeHeld, encodeOwed, isEmptyHeldRecord } from '../state-records/held-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { decodePositions, encodePositions, mergePositions } from '../state-records/log-positions.ts';
 import type { PositionSnapshot } from '../state-records/position-snapshot.ts';
@@ -60,6 +60,8 @@ export interface SessionChanges {
   readonly subscriptions?: ReadonlyMap<number, readonly StoredSubscription[]> | undefined;
   /** An empty list deletes their record. */
   readonly ended?: readonly EndedSubscription[] | undefined;
+  /** Changed chunks of the owed topics; see held-record.ts. An empty list deletes the chunk. */
+  readonly owed?: ReadonlyMap<number, readonly string[]> | undefined;
   /** The full cursor snapshot, which the delivery record overrides. */
   readonly base?: PositionSnapshot | null | undefined;
   /** The checkpoint to which `delivery` refers. It is written only if the state partition lacks it. */
@@ -325,9 +327,12 @@ export class SessionStore {
       }
     }
     const endedValue = chunkValues[chunks.findIndex(({ number }) => number === ENDED_CHUNK)];
-    const heldValue = chunkValues[chunks.findIndex(({ number }) => number === HELD_CHUNK)];
+    const valueByChunk = new Map(chunks.map(({ number }, at) => [number, chunkValues[at]]));
+    const heldValue = valueByChunk.get(HELD_CHUNK);
+    const isHeldValid = deliveryValue && hasHeldCommands(deliveryValue);
     const held =
-      heldValue && (deliveryValue && hasHeldCommands(deliveryValue) ? decodeHeld(heldValue) : { held: [] });
+      heldValue &&
+      (isHeldValid ? decodeHeld(heldValue, valueByChunk, session.disconnectedAtMs) : { held: [] });
     return {
       session,
       subscriptions: subscriptions ?? chunked,
@@ -599,6 +604,11 @@ export function encodeChanges(clientId: string, changes: SessionChanges): StateR
     records.push({
       key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, HELD_CHUNK, clientId),
       value: isEmptyHeldRecord(changes.delivery) ? null : encodeHeld(changes.delivery),
+    });
+  for (const [chunkNumber, topics] of changes.owed ?? [])
+    records.push({
+      key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, chunkNumber, clientId),
+      value: topics.length === 0 ? null : encodeOwed(topics),
     });
   add(RECORD_KIND.CURSORS, changes.base, (base) => base.encoded);
   const { sharedSnapshot } = changes;

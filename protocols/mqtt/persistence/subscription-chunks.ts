@@ -1,7 +1,7 @@
 // Groups a session's subscriptions into small records, so that one change rewrites a few kilobytes at most.
 
 import { LazyMap } from '../../../storage/base/lazy-map.ts';
-import { HELD_CHUNK } from '../state-records/subscription-record.ts';
+import { OWED_CHUNK } from '../state-records/subscription-record.ts';
 
 /** A chunk is full when it reaches either limit. */
 const FILTERS_MAX = 64;
@@ -71,7 +71,7 @@ export class SubscriptionChunks {
   #firstChunkWithSpace(): number {
     while (isFull(this.#chunks[this.#fullCount] ?? [])) this.#fullCount++;
     // Chunk numbers must fit in two bytes, so the last chunk takes any overflow.
-    return Math.min(this.#fullCount, HELD_CHUNK - 1);
+    return Math.min(this.#fullCount, OWED_CHUNK - 1);
   }
 }
 

@@ -26,11 +26,7 @@ export function unsubscribedBacklog(
   const subscriptions = dropped.flatMap((remainder) =>
     remainder.subscriptions.map((each) => ({ ...each, starts: [] })),
   );
-  const ended = queues.ofStored(
-    clientId,
-    { subscriptions, cursors: positions, passedStamp, isConnected: true },
-    principal,
-  );
+  const ended = queues.ofStored(clientId, { subscriptions, cursors: positions, passedStamp }, principal);
   const cursors = ended.cursors.filter(({ source }) => sources.has(source.partition));
   if (cursors.length === 0) return undefined;
   const { cursors: lagging, limits } = queues.ofSession(session);

@@ -6,7 +6,6 @@ import type { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource, Origin } from '../subscriptions/log-source.ts';
-import { lifetimeOf } from './command-lifetime.ts';
 import { isForOthers } from './readable-filters.ts';
 import { applyNoLocal, type Verdict } from './rule.ts';
 
@@ -46,10 +45,6 @@ export abstract class DecodedRecord implements Origin {
     const message = this.message;
     const isDue = verdict === 'send' || (verdict === 'offline' && session.commands?.keepsOffline(this));
     if (!isDue) return verdict === 'own' || this.drop(session, verdict);
-    const lifetime = session.durable && lifetimeOf(session);
-    // A partition that was unavailable at CONNECT can yield old commands as live ones.
-    if (lifetime?.hasEnded(this)) return this.drop(session, 'expired');
-    lifetime?.noteDue(this);
     if (session.retained?.admits(this.logSource!, this.offset, message.topicName) === false) return false;
     return session.commands?.offer(this, delivery) ?? this.send(session, delivery, this);
   }
@@ -73,5 +68,5 @@ export abstract class DecodedRecord implements Origin {
   }
 
   /** Makes the message's MQTT 5 properties valid. */
-  protected abstract buildProperties(): void;
+  abstract buildProperties(): void;
 }

@@ -9,7 +9,6 @@ import { findDelivery, hasFewFilters, scanSteps, scanSubscriptions } from '../su
 import type { LogSource, Remainder, StartedSubscription } from '../subscriptions/log-source.ts';
 import { matchRemainders } from '../subscriptions/remainder.ts';
 import { hasStarted } from '../subscriptions/session-subscription.ts';
-import type { CommandLifetime } from './command-lifetime.ts';
 import type { RestrictedSubscriber } from './readable-filters.ts';
 import type { RecordReader } from './record-reader.ts';
 import type { Subscriber } from './rule.ts';
@@ -22,8 +21,6 @@ export interface QueueOwner extends Subscriber, RestrictedSubscriber {
   /** See `CheckpointReference.passedStamp`. */
   readonly passedStamp?: number | undefined;
   readonly writesReceipts?: boolean;
-  /** Set only for a stored session. */
-  readonly lifetime?: CommandLifetime | undefined;
   /** Narrows the records that must be read. Their neighbours can still be offered. */
   readonly queryOptions?: TopicQueryOptions;
   mayRead(mqttTopic: string, kafkaTopic: string): boolean;

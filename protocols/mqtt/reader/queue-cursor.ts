@@ -30,8 +30,8 @@ export class QueueCursor extends StampedItem {
   isReplay = false;
   /** The end of the messages that exceed the queue's count limit. */
   displacedEnd = 0;
-  /** The offline QoS 0 messages that must be read nevertheless, in ascending order; see commands/followers.ts. */
-  stops: readonly number[] | 'all' | undefined;
+  /** The offline QoS 0 messages that must be read nevertheless, in descending order; see commands/look-ahead.ts. */
+  stops: number[] | 'all' | undefined;
   /** From this offset on, the dispatcher has reported each match to {@link noteMatch}. */
   liveStart: number;
   /** An upper bound on the unread matches from `liveStart` on. */
@@ -91,8 +91,10 @@ export class QueueCursor extends StampedItem {
 
   /** The first of the listed {@link stops} that has not been passed, or infinity. */
   get nextStop(): number {
-    const stop = this.stops === 'all' ? undefined : this.stops?.find((each) => each >= this.offset);
-    return stop ?? Number.POSITIVE_INFINITY;
+    const { stops, offset } = this;
+    if (stops === undefined || stops === 'all') return Number.POSITIVE_INFINITY;
+    while (stops.length > 0 && stops.at(-1)! < offset) stops.pop();
+    return stops.at(-1) ?? Number.POSITIVE_INFINITY;
   }
 
   noteMatch(offset: number): void {

@@ -12,7 +12,6 @@ import { StampHeap } from '../order/stamp-heap.ts';
 import { arrivalMs } from '../records/arrival-time.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
-import { isOutlived } from './command-lifetime.ts';
 import type { DecodedRecord } from './decoded-record.ts';
 import { readCommitted } from './log-reads.ts';
 import { type Loss, lossIn } from './losses.ts';
@@ -97,7 +96,7 @@ export class QueueReader {
   /** All cursors except those of unreadable partitions. */
   readonly #merged = new StampHeap<QueueCursor>();
   readonly #ranges: OpenRanges;
-  readonly #wait = { wasOffline: false, isTooOld: false, isOutlived: false, isDisplaced: false };
+  readonly #wait = { wasOffline: false, isTooOld: false, isDisplaced: false };
   #search: QueueSearch | undefined;
   /** Messages that arrived before this time exceed the age limit; 0 if none does. */
   #oldestMs = 0;
@@ -505,7 +504,6 @@ export class QueueReader {
       this.#oldestMs > 0 && !cursor.isReplay && arrivalMs(this.#options.hub, record) < this.#oldestMs;
     const mayRead = this.#subscriber.mayRead(topic, source.partition.topic);
     if (!mayRead && isForOthers(this.#subscriber, topic, source.partition.topic)) return 'unrelated';
-    wait.isOutlived = isOutlived(this.#subscriber, record);
     const verdict = verdictOf(this.#subscriber, delivery, message, mayRead, wait);
     const taken = verdict === 'own' || this.#consumer.take(cursor, record, delivery, verdict);
     return taken === true ? 'taken' : taken || 'refused';

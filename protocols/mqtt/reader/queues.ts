@@ -14,7 +14,6 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import { isSamePartition } from '../state-records/stamped-position.ts';
 import type { EndedSubscription, StoredSubscription } from '../state-records/subscription-record.ts';
 import type { LogSource, Remainder, StartedSubscription } from '../subscriptions/log-source.ts';
-import { lifetimeFor } from './command-lifetime.ts';
 import type { DecodedRecord } from './decoded-record.ts';
 import { readableEndOf, readCommitted } from './log-reads.ts';
 import { lossIn } from './losses.ts';
@@ -26,7 +25,7 @@ import { deliveredQos, isQueuedMessage, type Verdict } from './rule.ts';
 
 export interface QueuesOptions extends QueueReaderOptions {
   /** Updated in place on reload. */
-  readonly settings: Pick<MqttOptions, 'queueCountMax' | 'queueAgeMaxMs' | 'commandLifetimeMs' | 'bridges'>;
+  readonly settings: Pick<MqttOptions, 'queueCountMax' | 'queueAgeMaxMs' | 'bridges'>;
   /** The messages that wait for a stored session at any QoS. */
   commandsOf?(clientId: string, owner: Principal | undefined): CommandScope | undefined;
 }
@@ -48,8 +47,6 @@ export interface StoredQueue {
   readonly cursors: readonly LogPosition[];
   readonly passedStamp?: number | undefined;
   readonly owner?: Principal | undefined;
-  /** The positions are those of a connected session, whose commands do not age. */
-  readonly isConnected?: boolean;
 }
 
 export interface Losses {
@@ -66,6 +63,9 @@ export interface QueuedMessage {
   readonly qos: QoS;
   readonly verdict: Exclude<Verdict, 'own'>;
 }
+
+/** Replaces a message's verdict with that of the rules for commands; see commands/forecast.ts. */
+export type Forecast = (item: QueuedMessage) => QueuedMessage['verdict'] | 'replaced';
 
 /** Returns false to stop. The item is valid until the result is known. */
 export type QueueVisitor = (item: QueuedMessage) => boolean | Promise<boolean>;
@@ -127,7 +127,6 @@ export class Queues {
       clientIdBytes: Buffer.from(clientId),
       qosMin: bridge?.storeAndForward ? 1 : 0,
       commands: this.#options.commandsOf?.(clientId, owner),
-      lifetime: stored.isConnected ? undefined : lifetimeFor(hub, settings, clientId, principal),
       owner: principal?.name,
       subscriptions,
       remainders: stored.ended?.map((ended) => this.#remainderOf(clientId, ended, cursors)) ?? [],
@@ -199,26 +198,29 @@ export class Queues {
     return isComplete;
   }
 
-  /** The QoS 0 messages that arrived while the subscriber was offline. Unless it is exact, it counts all candidates. */
-  async countOfflineQos0({ subscriber, cursors }: Queue): Promise<PartCount> {
-    const total = { count: 0, isExact: true };
+  /** An upper bound on the QoS 0 messages that arrived while the subscriber was offline. */
+  async countOfflineQos0({ subscriber, cursors }: Queue): Promise<number> {
+    let count = 0;
     const search = new QueueSearch(this.#options.hub, subscriber);
     for (const cursor of cursors)
       for (let from = firstStored(cursor); from < cursor.offlineEnd; ) {
         const window = await search.find(cursor.source, from, cursor.offlineEnd);
-        total.count += window.count(from, window.to, 'all');
-        if (window.isExact) total.count -= window.count(from, window.to, 'queued');
-        total.isExact &&= window.isExact;
+        count += window.count(from, window.to, 'all');
+        if (window.isExact) count -= window.count(from, window.to, 'queued');
         from = window.to;
       }
-    return total;
+    return count;
   }
 
   /**
    * Counts the messages that would be sent now. A queue with more than `readMax` candidates is counted from the index,
    * which includes expired messages.
    */
-  async count(queue: Queue, readMax: number): Promise<QueueCount> {
+  async count(
+    queue: Queue,
+    readMax: number,
+    loadForecast?: () => Promise<Forecast | undefined>,
+  ): Promise<QueueCount> {
     const bound = await this.#countCandidates(queue);
     const countMax = queue.limits.queueCountMax || Number.POSITIVE_INFINITY;
     if (bound.count === 0) return { ...bound, isExact: true };
@@ -227,6 +229,7 @@ export class Queues {
       const byPartition = new Map<Partition, number>();
       let count = 0;
       let limitedCount = 0;
+      const forecast = await loadForecast?.();
       const isRead = await this.#read(
         { ...queue, cursors },
         this.#visitPasses,
@@ -234,6 +237,8 @@ export class Queues {
         (_cursor, record, delivery, verdict) => {
           // A denied message waits while its session is held, and the rules can change until it is reached.
           if (verdict !== 'send' && verdict !== 'not-authorized') return true;
+          if (forecast !== undefined && forecast(toItem(record, delivery.qos, verdict)) !== verdict)
+            return true;
           if (!isQueuedMessage(queue.subscriber, delivery, record.message) || ++limitedCount <= countMax)
             count++;
           byPartition.set(record.source, (byPartition.get(record.source) ?? 0) + 1);

@@ -155,7 +155,7 @@ export class RecordReader extends DecodedRecord {
     return true;
   }
 
-  protected buildProperties(): void {
+  buildProperties(): void {
     this.message.buildProperties(this.#cursor);
   }
 

@@ -19,8 +19,6 @@ export interface Wait {
   /** It arrived while the subscriber was offline. */
   readonly wasOffline: boolean;
   readonly isTooOld: boolean;
-  /** `mqtt.command_lifetime` has ended. */
-  readonly isOutlived: boolean;
   /** The queue's newer messages reach its count limit. */
   readonly isDisplaced: boolean;
 }
@@ -37,7 +35,7 @@ export function verdictOf(
 ): Verdict {
   if (applyNoLocal(subscriber, matched, message) === null) return 'own';
   if (!mayRead) return 'not-authorized';
-  if (message.remainingMs <= 0 || wait?.isOutlived) return 'expired';
+  if (message.remainingMs <= 0) return 'expired';
   if (wait === undefined) return 'send';
   const isQueued = isQueuedMessage(subscriber, matched, message);
   if (wait.wasOffline && !isQueued) return 'offline';

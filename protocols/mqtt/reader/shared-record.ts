@@ -29,7 +29,7 @@ export class SharedRecord extends DecodedRecord {
     this.message.updateExpiry(this.clock);
   }
 
-  protected buildProperties(): void {
+  buildProperties(): void {
     // `readToKeep` has built them.
   }
 }

@@ -5,6 +5,7 @@ import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { ShortageReserve } from '../../../storage/base/shortage-reserve.ts';
 import { ageMs, correctedMs } from '../../../storage/base/wall-time.ts';
 import { ownerOf } from '../../access/owners.ts';
+import { deviceTopicsOf } from '../../mapping/device-topics.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
 import type { Scope } from '../../mapping/scopes.ts';
 import type {
@@ -406,8 +407,13 @@ export class RetainedMessages {
     const isTooLarge = properties.length + payload.length > this.#limits.retainedSizeMax;
     if (!wasAdmitted && (isTooLarge || !this.#hasRoomFor(topic, clientId !== undefined))) {
       this.#reportNotRetained(topic);
+      if (deviceTopicsOf(this.#hub.settings).isCommand(topic))
+        this.#hub.unretained.add(tailer.partition, sourceOffset);
       return undefined;
     }
+    this.#hub.unretained.interrupt(tailer.partition, () =>
+      deviceTopicsOf(this.#hub.settings).isCommand(topic),
+    );
     const { source } = tailer;
     const value = encodeRetained({
       qos: message.qos,

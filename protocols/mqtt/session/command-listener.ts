@@ -19,16 +19,20 @@ export interface CommandListener<Session> extends CommandScope {
   readonly isFirstConnection: boolean;
   /** Nothing can be sent before the client's first SUBSCRIBE. */
   readonly awaitsSubscription: boolean;
+  /** The queue need not be read, because nothing in it can be sent yet. */
+  readonly isIdle: boolean;
   /** Commands behind the session's cursors, or retained messages among them, are being sent. `Lag.resume` follows. */
   readonly isSending: boolean;
   /** Whether messages from before the connection or a SUBSCRIBE have yet to be sent. */
   readonly hasOldBacklog: boolean;
   readonly pause: CommandPause;
-  /** Call for each in-flight message that a resumed session sends again. */
-  onResent(topicName: string, packetId: number): void;
-  /** Call once the in-flight messages have been resent. The cursors must stay paused until it resolves. Never rejects. */
+  /** Call once the cursors are restored. Nothing may be sent until it resolves. Never rejects. */
   prepare(): Promise<void> | undefined;
-  /** Call after {@link prepare}. */
+  /** Whether the lifetime has ended for the decoded record of an in-flight message. */
+  expiresInFlight(record: Origin): boolean;
+  /** Call before a resumed session sends an in-flight message again. */
+  onResending(record: Origin, packetId: number): void;
+  /** Call once the in-flight messages have been resent. */
   start(): void;
   /** Whether to {@link offer} a decoded QoS 0 record, although it arrived while the device was offline. */
   keepsOffline(record: Origin): boolean;

@@ -2,14 +2,21 @@
 //
 //   key: the subscription chunk HELD_CHUNK
 //   value: version = 1; 0; count; per command: topic ID, partition, offset, flags, sends, waits;
-//     optionally, the notes: owed topics; declined filters; an oversized command's size, or 0; if it is not 0, log ends;
-//     optionally after that, the exemptions: count; per exemption: MQTT topic, stamp, offset, last stamp
+//     optionally, the notes: the first chunk of owed topics; declined filters; an oversized command's size, or 0; if it
+//     is not 0, log ends;
+//     optionally after that, the exemptions: count; per exemption: MQTT topic, stamp, offset, last stamp;
+//     optionally after that, the number of further chunks of owed topics; count; per claim: filter, log ends
+//   key: the subscription chunk OWED_CHUNK + n, for each further chunk of owed topics
+//   value: version = 1; 0; topics
 //
-// Release 0.9.0 ignores the notes and the flag for QoS 0, and drops them with its first write.
-// Releases up to 0.8.0 read it as a chunk without subscriptions. It is valid only while the delivery record has a flag,
-// which those releases drop with their first write. A command is therefore never sent after they have sent later ones.
+// Each reads as a chunk without subscriptions. The first is valid only while the delivery record has a flag, and the
+// others only while the first counts them. Release 0.10.0 ignores that count and the claims, and its first write drops them.
+import { STAMPS_PER_MS } from '../../../storage/clock/arrival-clock.ts';
 import { type LogPosition, openRecord, readList, readPositions, writePositions } from './log-positions.ts';
-import { RecordWriter } from './record-bytes.ts';
+import { type RecordParser, RecordWriter } from './record-bytes.ts';
+import { HELD_CHUNK, OWED_CHUNK } from './subscription-record.ts';
+
+export const OWED_CHUNKS_MAX = HELD_CHUNK - OWED_CHUNK;
 
 const VERSION = 1;
 const FIELDS = 6;
@@ -25,14 +32,18 @@ export interface HeldCommand extends LogPosition {
   readonly sends: number;
   /** The connections that have subscribed, and were lost without a filter for it. */
   readonly waits: number;
-  /** It was published at QoS 0, so a later connection gets it only behind an older command. */
+  /** It was published at QoS 0. Only release 0.10.0 needs this. */
   readonly isAtQos0?: boolean | undefined;
 }
 
-/** The commands on an MQTT topic to which `mqtt.command_lifetime` does not apply; see commands/last-commands.ts. */
-export interface Exemption {
+/** The log ends at which a device subscribed to a filter, while commands waited. */
+export interface StoredClaim {
+  readonly filter: string;
+  readonly ends: readonly LogPosition[];
+}
+
+interface Exemption {
   readonly topic: string;
-  /** The arrival stamp and the offset of the first one. */
   readonly stamp: number;
   readonly offset: number;
   readonly lastStamp: number;
@@ -40,12 +51,18 @@ export interface Exemption {
 
 /** The facts about a device's queue that outlast a connection. Empty lists are omitted. */
 export interface QueueNotes {
-  /** A waiting command on each of these topics has been sent, and a newer one at QoS 0 may still be in the queue. */
+  /** The first chunk; see commands/owed-topics.ts. */
   readonly owedTopics?: readonly string[] | undefined;
+  /** The further chunks. Release 0.10.0 omits them, and also lists topics that had no later command. */
+  readonly moreOwedTopics?: readonly (readonly string[])[] | undefined;
+  /** Derived for the notes of that release: the arrival stamp at which the connection ended. */
+  readonly endStamp?: number | undefined;
+  readonly claims?: readonly StoredClaim[] | undefined;
   /** The prepared filters whose commands the device has not wanted. */
   readonly declinedFilters?: readonly string[] | undefined;
   /** The payload size of a command that was given up, and the log ends at that time. */
   readonly oversized?: { readonly bytes: number; readonly ends: readonly LogPosition[] } | undefined;
+  /** From release 0.10.0: each topic is owed if it has an unfinished command up to that arrival stamp. */
   readonly exemptions?: readonly Exemption[] | undefined;
 }
 
@@ -76,22 +93,100 @@ export function encodeHeld({ held: commands = [], notes }: HeldRecord): Buffer {
     writer.integer(waits);
   }
   if (notes) {
-    for (const list of [notes.owedTopics ?? [], notes.declinedFilters ?? []]) {
-      writer.integer(list.length);
-      for (const item of list) writer.string(item);
-    }
+    const { owedTopics = [], declinedFilters = [], exemptions = [], claims = [] } = notes;
+    const moreOwedTopics = notes.moreOwedTopics ?? (claims.length > 0 ? [] : undefined);
+    for (const list of [owedTopics, declinedFilters]) writeStrings(writer, list);
     writer.integer(notes.oversized?.bytes ?? 0);
     if (notes.oversized) writePositions(writer, notes.oversized.ends);
-    if (notes.exemptions) writer.integer(notes.exemptions.length);
-    for (const { topic, stamp, offset, lastStamp } of notes.exemptions ?? []) {
+    if (moreOwedTopics || exemptions.length > 0) writer.integer(exemptions.length);
+    for (const { topic, stamp, offset, lastStamp } of exemptions) {
       writer.string(topic);
       for (const value of [stamp, offset, lastStamp]) writer.integer(value);
+    }
+    for (const { length } of moreOwedTopics ? [moreOwedTopics, claims] : []) writer.integer(length);
+    for (const { filter, ends } of claims) {
+      writer.string(filter);
+      writePositions(writer, ends);
     }
   }
   return writer.finish();
 }
 
-export function decodeHeld(value: Buffer): HeldRecord {
+/** The topics that are owed for certain, in chunks, and those that are if they have a command up to a stamp. */
+export function owedTopicsOf({
+  owedTopics = [],
+  moreOwedTopics,
+  exemptions = [],
+  endStamp,
+}: QueueNotes = {}) {
+  const possible = exemptions.map(({ topic, lastStamp }) => [topic, lastStamp] as const);
+  for (const topic of moreOwedTopics ? [] : owedTopics)
+    possible.push([topic, endStamp ?? Number.MAX_SAFE_INTEGER]);
+  return {
+    chunks:
+      moreOwedTopics && owedTopics.length + moreOwedTopics.length > 0 ? [owedTopics, ...moreOwedTopics] : [],
+    possible: possible.length > 0 ? new Map(possible) : undefined,
+  };
+}
+
+/** The inverse of {@link owedTopicsOf}. */
+export function owedNotesOf(
+  chunks: readonly (readonly string[])[],
+  possible: ReadonlyMap<string, number> | undefined,
+): QueueNotes {
+  const [owedTopics, ...moreOwedTopics] = chunks;
+  const exemptions =
+    possible && [...possible].map(([topic, lastStamp]) => ({ topic, stamp: 0, offset: 0, lastStamp }));
+  return { ...(owedTopics && { owedTopics, moreOwedTopics }), ...(exemptions && { exemptions }) };
+}
+
+export function isOwedChunk(chunkNumber: number): boolean {
+  return chunkNumber >= OWED_CHUNK && chunkNumber < HELD_CHUNK;
+}
+
+/** The further chunks of owed topics that are not the same array as before, by chunk number. */
+export function changedOwedChunks(
+  stored: QueueNotes['moreOwedTopics'] = [],
+  current: QueueNotes['moreOwedTopics'] = [],
+): Map<number, readonly string[]> | undefined {
+  let changed: Map<number, readonly string[]> | undefined;
+  for (let index = 0; index < Math.max(stored.length, current.length); index++)
+    if (stored[index] !== current[index])
+      changed = (changed ?? new Map()).set(OWED_CHUNK + index, current[index] ?? []);
+  return changed;
+}
+
+export function encodeOwed(topics: readonly string[]): Buffer {
+  const writer = new RecordWriter();
+  writer.byte(VERSION);
+  writer.integer(0);
+  writeStrings(writer, topics);
+  return writer.finish();
+}
+
+function decodeOwed(value: Buffer | undefined): string[] {
+  const parser = value && openRecord(value, VERSION).parser;
+  return parser?.integer() === 0 ? readStrings(parser) : [];
+}
+
+function writeStrings(writer: RecordWriter, list: readonly string[]): void {
+  writer.integer(list.length);
+  for (const item of list) writer.string(item);
+}
+
+function readStrings(parser: RecordParser): string[] {
+  return readList(parser, 1, () => parser.string());
+}
+
+/**
+ * @param chunks the session's other subscription records, by chunk number
+ * @param disconnectedAtMs negative if it is not known
+ */
+export function decodeHeld(
+  value: Buffer,
+  chunks?: ReadonlyMap<number, Buffer | undefined>,
+  disconnectedAtMs = -1,
+): HeldRecord {
   const { parser } = openRecord(value, VERSION);
   if (parser.integer() > 0) return { held: [] };
   const held = readList(parser, FIELDS, () => {
@@ -107,21 +202,32 @@ export function decodeHeld(value: Buffer): HeldRecord {
     };
   });
   if (parser.remaining === 0) return { held };
-  const owedTopics = readList(parser, 1, () => parser.string());
-  const declinedFilters = readList(parser, 1, () => parser.string());
+  const [owedTopics, declinedFilters] = [readStrings(parser), readStrings(parser)];
   const bytes = parser.integer();
+  const oversized = bytes > 0 && { bytes, ends: readPositions(parser) };
+  const readOptional = <Item>(bytesMin: number, readItem: () => Item) =>
+    parser.remaining > 0 ? readList(parser, bytesMin, readItem) : [];
+  const exemptions = readOptional(EXEMPTION_FIELDS, () => ({
+    topic: parser.string(),
+    stamp: parser.integer(),
+    offset: parser.integer(),
+    lastStamp: parser.integer(),
+  }));
+  const moreOwedTopics =
+    parser.remaining > 0 &&
+    Array.from({ length: Math.min(parser.integer(), OWED_CHUNKS_MAX) }, (_, index) =>
+      decodeOwed(chunks?.get(OWED_CHUNK + index)),
+    );
+  const claims = readOptional(2, () => ({ filter: parser.string(), ends: readPositions(parser) }));
   const notes = {
     ...(owedTopics.length > 0 && { owedTopics }),
+    ...(moreOwedTopics
+      ? { moreOwedTopics }
+      : disconnectedAtMs >= 0 && { endStamp: Math.ceil(disconnectedAtMs + 1) * STAMPS_PER_MS }),
     ...(declinedFilters.length > 0 && { declinedFilters }),
-    ...(bytes > 0 && { oversized: { bytes, ends: readPositions(parser) } }),
-    ...(parser.remaining > 0 && {
-      exemptions: readList(parser, EXEMPTION_FIELDS, () => ({
-        topic: parser.string(),
-        stamp: parser.integer(),
-        offset: parser.integer(),
-        lastStamp: parser.integer(),
-      })),
-    }),
+    ...(oversized && { oversized }),
+    ...(exemptions.length > 0 && { exemptions }),
+    ...(claims.length > 0 && { claims }),
   };
   return { held, notes };
 }

@@ -43,6 +43,8 @@ export interface EndedSubscription extends StoredSubscription {
 export const ENDED_CHUNK = 0xffff;
 /** See held-record.ts. */
 export const HELD_CHUNK = 0xfffe;
+/** The chunks from here to {@link HELD_CHUNK} have owed topics. */
+export const OWED_CHUNK = 0x8000;
 const KEY_HEAD_BYTES = 3;
 
 export function subscriptionsKey(kind: number, chunkNumber: number, clientId: string): Buffer {

@@ -3,68 +3,42 @@ import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { messageAgeMs } from '../../../storage/base/wall-time.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { isGroup } from './addresses.ts';
-import { withDefaultLifetime } from './default-lifetime.ts';
 import type { ReceiptReader } from './receipt-reader.ts';
-import type { StoredCommand } from './stored-command.ts';
+import { arrivalMsOf, type StoredCommand } from './stored-command.ts';
 import type { Tally } from './tally.ts';
 
 /** Each waiting device costs a read of its session, in a cluster on another node. */
 const WAITING_DEVICES_MAX = 1000;
 const DEVICES_PER_STEP = 16;
 
-/** The steps for a command whose expiry comes from `mqtt.command_lifetime`. */
-interface DefaultLifetime {
-  /** Whether the cutoff has passed the command. The clock may have been set back since. */
-  readonly isFinal: boolean;
-  /** Returns false if a longer lifetime could still revive the command. */
-  makeFinal(): Promise<boolean>;
-  spares(name: string): Promise<boolean>;
+interface Expiry {
+  /** The time after which the command is not sent, if that is the same for all devices. */
+  readonly atMs: number | null;
+  /** Whether the command has expired for good, for some devices. */
+  hasCome(): Promise<boolean> | boolean;
+  /** The time at which it did. */
+  sinceMs(): number;
+  spares?(name: string): Promise<boolean>;
 }
 
 /** Returns the time after which the command is not sent, if there is one. */
 export async function countExpired(
   target: AdminTarget,
-  stored: StoredCommand,
+  command: StoredCommand,
   to: string,
   tally: Tally,
   reader: ReceiptReader,
   signal: AbortSignal,
 ): Promise<number | null> {
-  const command = withDefaultLifetime(target, stored, to);
-  let { expiresAtMs } = command;
-  const topicId = target.hub.topics.get(command.topic)?.partitions[command.partition]?.topicId;
-  const lifetime: DefaultLifetime = {
-    isFinal: stored.arrivalStamp > 0 && stored.arrivalStamp <= target.hub.commandCutoff.stamp,
-    // The lifetime does not apply to a record without an arrival stamp.
-    makeFinal: async () =>
-      stored.arrivalStamp > 0 &&
-      target.hub.commandCutoff.raise(stored.arrivalStamp, command.expiresAtMs! - command.timestampMs),
-    async spares(name) {
-      if (topicId === undefined) return false;
-      if (!(await target.messaging!.devices.outlastsLifetime(name, { ...command, topicId }))) return false;
-      if (!isGroup(to)) expiresAtMs = null;
-      return true;
-    },
-  };
-  await countMissed(target, command, tally, reader, signal, command === stored ? undefined : lifetime);
-  return expiresAtMs;
-}
-
-async function countMissed(
-  { hub, messaging }: AdminTarget,
-  command: StoredCommand,
-  tally: Tally,
-  reader: ReceiptReader,
-  signal: AbortSignal,
-  lifetime: DefaultLifetime | undefined,
-): Promise<void> {
-  const { timestampMs, expiresAtMs } = command;
-  if (expiresAtMs === null) return;
-  if (!lifetime?.isFinal && messageAgeMs(hub.clock, timestampMs) < expiresAtMs - timestampMs) return;
-  if (messaging === undefined || reader.isPartial || tally.counts.waiting > WAITING_DEVICES_MAX) return;
-  const names = tally.missingNames().filter((name) => tally.isWaiting(name));
+  const { messaging } = target;
+  const expiry = await expiryOf(target, command, to);
+  let expiresAtMs = expiry?.atMs ?? null;
+  if (expiry === undefined || messaging === undefined) return expiresAtMs;
+  if (reader.isPartial || tally.counts.waiting === 0 || tally.counts.waiting > WAITING_DEVICES_MAX)
+    return expiresAtMs;
   // This comes first, so that it applies to a device that connects after it was found offline.
-  if (names.length === 0 || (await lifetime?.makeFinal()) === false) return;
+  if (!(await expiry.hasCome())) return expiresAtMs;
+  const names = tally.missingNames().filter((name) => tally.isWaiting(name));
   const missed: string[] = [];
   for (let start = 0; start < names.length && !signal.aborted; start += DEVICES_PER_STEP) {
     await yieldIfDue('queries');
@@ -72,15 +46,43 @@ async function countMissed(
       names.slice(start, start + DEVICES_PER_STEP).map(async (name) => {
         const device = await messaging.devices.read(name).catch(() => undefined);
         if (device === undefined || device.connected || device.inflight !== 0) return;
-        if (!(await lifetime?.spares(name).catch(() => true))) missed.push(name);
+        if (!(await expiry.spares?.(name).catch(() => true))) missed.push(name);
+        else if (!isGroup(to)) expiresAtMs = null;
       }),
     );
   }
-  if (missed.length === 0) return;
+  if (missed.length === 0) return expiresAtMs;
   // A device may have acknowledged the command and disconnected since the receipts were read.
   await reader.read(0, signal);
-  if (reader.isPartial || messaging.devices.receiptProblem() !== undefined) return;
+  if (reader.isPartial || messaging.devices.receiptProblem() !== undefined) return expiresAtMs;
   for (const clientId of missed)
     if (tally.isWaiting(clientId))
-      tally.add({ ...command, clientId, outcome: 'dropped', reason: 'expired' }, expiresAtMs);
+      tally.add({ ...command, clientId, outcome: 'dropped', reason: 'expired' }, expiry.sinceMs());
+  return expiresAtMs;
+}
+
+/** The command's own expiry, or else the lifetime of commands for an added device or a group. */
+async function expiryOf(
+  { hub, messaging }: AdminTarget,
+  stored: StoredCommand,
+  to: string,
+): Promise<Expiry | undefined> {
+  const { expiresAtMs, timestampMs, mqttTopic: topic, partition, offset, arrivalStamp: stamp } = stored;
+  if (expiresAtMs !== null) {
+    const hasCome = () => messageAgeMs(hub.clock, timestampMs) >= expiresAtMs - timestampMs;
+    return { atMs: expiresAtMs, hasCome, sinceMs: () => expiresAtMs };
+  }
+  const topicId = hub.topics.get(stored.topic)?.partitions[partition]?.topicId;
+  if (messaging === undefined || topicId === undefined || stored.isExemptFromLifetime) return undefined;
+  if (!hub.access.enforced || !(isGroup(to) || hub.users.devices.added.has(to))) return undefined;
+  const { lifetimes } = messaging.devices;
+  const command = { topic, topicId, partition, offset, stamp };
+  const arrivalMs = arrivalMsOf(hub, stored);
+  const durationMs = await lifetimes.durationMs(command, isGroup(to) ? undefined : to);
+  return {
+    atMs: Number.isFinite(durationMs) ? arrivalMs + durationMs : null,
+    hasCome: () => lifetimes.end(command),
+    sinceMs: () => arrivalMs + lifetimes.keptMs(command),
+    spares: (name) => lifetimes.stillWaits(command, name),
+  };
 }

@@ -16,7 +16,7 @@ export interface StoredCommand {
   readonly offset: number;
   readonly timestampMs: number;
   readonly expiresAtMs: number | null;
-  /** It is retained or was published at QoS 0, so `mqtt.command_lifetime` does not apply. */
+  /** It is retained or was published at QoS 0, so no lifetime applies. */
   readonly isExemptFromLifetime?: boolean;
   /** 0 if it is not known. */
   readonly arrivalStamp: number;

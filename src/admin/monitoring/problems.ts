@@ -124,6 +124,7 @@ const NODE_CHECKS: readonly Check[] = [
   overtakenSessions,
   missedCommands,
   oversizedCommands,
+  expiredCommands,
   clientEvents,
   lastValues,
   stalledTransactions,
@@ -716,6 +717,14 @@ async function* missedCommands({ target: { messaging } }: CheckContext): AsyncGe
     : 'Set mqtt.keep_commands = true, so that commands also wait for devices that start clean';
   const message = `device ${JSON.stringify(name)}${others} missed commands while offline without a session. ${advice}`;
   yield warning('commands-missed', message, pageLink('devices', { id: name }));
+}
+
+function* expiredCommands({ target: { messaging } }: CheckContext): Generator<Problem> {
+  const [name, ...rest] = messaging?.devices.expiredByDefault() ?? [];
+  if (name === undefined) return;
+  const others = rest.length > 0 ? ` and ${rest.length} more` : '';
+  const message = `device ${JSON.stringify(name)}${others} lost commands that had waited for over an hour. Set mqtt.keep_commands to a duration above the longest sleep of a device, or to "1h" if late commands are unwanted`;
+  yield warning('commands-expired', message, pageLink('devices', { id: name }));
 }
 
 function* oversizedCommands({ target: { messaging } }: CheckContext): Generator<Problem> {

@@ -4,25 +4,23 @@ import { isDeepStrictEqual } from 'node:util';
 import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
 import { DEFAULT_TEMPLATES, DeviceTopics } from '../../../protocols/mapping/device-topics.ts';
 import type { DeviceTemplates } from '../../../protocols/port/index.ts';
-import { lifetimeSetting } from './command-lifetime.ts';
+import { type LifetimeOptions, lifetimeSettings } from './command-lifetime.ts';
 import { tomlList, tomlString, topicTables, writableCommands } from './fleet-topics.ts';
 import type { LayoutName } from './topic-options.ts';
 
 export interface Fleet {
   readonly templates: DeviceTemplates;
   readonly layout: LayoutName | undefined;
-  readonly commandLifetimeMs: number;
+  readonly commandLifetime: number | undefined;
 }
 
-export function fleetMqttSettings(templates: DeviceTemplates, commandLifetimeMs = 0): string {
+export function fleetMqttSettings(templates: DeviceTemplates, lifetime: LifetimeOptions = {}): string {
   const filters = isDeepStrictEqual(templates, DEFAULT_TEMPLATES)
     ? ['commands/#']
     : new DeviceTopics(templates).allCommandFilters;
   return `# Only commands get receipts, so a device cannot cause one for another's command.
 receipts_for = ${tomlList(filters)}
-# Commands also wait for devices that start clean or subscribe at QoS 0, as most firmware does.
-keep_commands = true
-${lifetimeSetting(commandLifetimeMs)}`;
+${lifetimeSettings(lifetime)}`;
 }
 
 export function fleetInstructions({ layout }: Fleet): string {

@@ -4,14 +4,14 @@ import { mkdir, open, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { expandHome } from '../../config/data-directory.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
-import { chooseLifetimeMs, type LifetimeOptions, lifetimeNotice } from './command-lifetime.ts';
+import { type LifetimeOptions, lifetimeNotice } from './command-lifetime.ts';
 import { edgeSizer } from './edge-size.ts';
 import { EDGE_NOTICE, EDGE_OFFER, edgeSections, packagedConfig } from './profiles.ts';
 import { type NewFile, type Setup, secureSetup } from './secure-setup.ts';
 import { chooseTemplates } from './topic-layouts.ts';
 import type { TopicOptions } from './topic-options.ts';
 
-export interface InitOptions extends TopicOptions, LifetimeOptions {
+export interface InitOptions extends TopicOptions, Pick<LifetimeOptions, 'commandLifetime'> {
   readonly edge?: boolean;
   readonly secure?: boolean;
   readonly fleet?: boolean;
@@ -38,13 +38,16 @@ export async function init(
   const resize = options.edge
     ? await edgeSizer(path.resolve(directory, expandHome(dataDirectory)))
     : undefined;
-  const commandLifetimeMs = chooseLifetimeMs(options);
   const { files, instructions } = options.secure
     ? await secureSetup(
         options.host ?? [],
         options.rsa ? 'rsa' : 'ecdsa',
         resize ? resize(await edgeSections()) : '',
-        fleetTopics && { templates: fleetTopics, layout: options.layout, commandLifetimeMs },
+        fleetTopics && {
+          templates: fleetTopics,
+          layout: options.layout,
+          commandLifetime: options.commandLifetime,
+        },
       )
     : localSetup(resize ? resize(await packagedConfig('edge')) : await packagedConfig('default'));
   try {
@@ -60,7 +63,7 @@ export async function init(
   }
   const list = files.map(({ name, purpose }) => `  ${name.padEnd(16)} ${purpose}\n`).join('');
   io.out(`Created in ${directory}:\n${list}\n${resize ? resize(EDGE_NOTICE) : EDGE_OFFER}\n`);
-  if (options.fleet) io.out(`${lifetimeNotice(commandLifetimeMs)}\n`);
+  if (options.fleet) io.out(`${lifetimeNotice(options)}\n`);
   if (showsNextSteps) io.out(`In that directory, start the hub:\n  polylog start\n\n${instructions}`);
   return EXIT.done;
 }

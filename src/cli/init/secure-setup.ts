@@ -50,7 +50,7 @@ export async function secureSetup(
   const remoteHosts = hosts.filter((host) => !isLoopback(host));
   const backendPassword = randomBytes(PASSWORD_BYTES).toString('hex');
   const fleetText = fleet && {
-    mqtt: fleetMqttSettings(fleet.templates, fleet.commandLifetimeMs),
+    mqtt: fleetMqttSettings(fleet.templates, fleet),
     tables: fleetTables(await hashPassword(backendPassword), fleet.templates, fleet.layout),
   };
   const publicHost = remoteHosts[0] ?? hosts[0];

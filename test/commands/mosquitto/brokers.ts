@@ -70,8 +70,8 @@ export async function withHub<Result>(
     const text = read('polylog.toml')
       .replace(/127\.0\.0\.1:\d+/g, `${LOOPBACK}:0`)
       .replace('name = "local"', 'name = "http"')
-      // The hub still checks a layout's lifetime, but no script can outlast it.
-      .replace(/^command_lifetime = .*$/m, 'command_lifetime = "1d"');
+      // The hub still checks the lifetime, but no script can outlast it.
+      .replace(/^keep_commands = .*$/m, `keep_commands = ${fleet.keepCommands ?? '"1d"'}`);
     writeFileSync(config, mergeToml(`${text}\n`, 'log.format = "json"'));
     const { mqttPort, adminUrl, pid, kill } = await startConfiguredHub(directory, config, [], program);
     const tls = { host: LOOPBACK, port: mqttPort, servername: 'localhost', ca: read('ca.pem') };

@@ -21,10 +21,10 @@ export interface TopicView {
 
 /**
  * A command at QoS 1 or 2 waits until an added device subscribes to it, also through a clean start and for a
- * subscription at QoS 0. That is the purpose of `mqtt.keep_commands`.
+ * subscription at QoS 0. That is the purpose of `mqtt.keep_commands`. A retained one waits at any QoS.
  */
 export function waitsByItself(message: Message, view: TopicView): boolean {
-  return message.qos > 0 && precedesSubscription(message, view);
+  return (message.qos > 0 || message.kind === 'retained') && precedesSubscription(message, view);
 }
 
 /** A command at QoS 0 is dropped only while the device is offline. One that arrives after CONNECT may wait for its SUBSCRIBE. */
@@ -32,12 +32,14 @@ export function waitsWithinConnection(message: Message, view: TopicView): boolea
   return message.number >= view.begin && precedesSubscription(message, view);
 }
 
-/** The newest command at QoS 0 waits behind a waiting one on its topic. Otherwise the older one would prevail. */
+/** The newest command that is not retained waits behind a waiting one on its topic. Otherwise the older one would prevail. */
 export function waitsBehindAnother(message: Message, view: TopicView): boolean {
   const waiting = view.published.filter((each) => each.number < view.begin && !isWithdrawn(each, view));
   const isAhead = ({ message: older }: Arrival) =>
     older.number < message.number && !view.earlier.has(older.number) && waitsByItself(older, view);
-  return waiting.findLast(({ qos }) => qos === 0)?.number === message.number && view.hub.some(isAhead);
+  return (
+    waiting.findLast(({ kind }) => kind === 'plain')?.number === message.number && view.hub.some(isAhead)
+  );
 }
 
 /**
@@ -60,10 +62,10 @@ export function followsResumedQueue({ retain }: Arrival, { subscriptions }: Topi
 
 /**
  * For the same reason, a retained command arrives from that queue and again for the SUBSCRIBE. Mosquitto does that at
- * QoS 1 and 2, and the hub also for a subscription at QoS 0. Some firmware discards the copy that precedes its SUBACK.
+ * QoS 1 and 2, and the hub also at QoS 0. Some firmware discards the copy that precedes its SUBACK.
  */
-export function isQueuedCopyAtQos0({ retain }: Arrival, { subscriptions }: TopicView): boolean {
-  return !retain && subscriptions.some(({ isResumed, qos }) => isResumed && qos === 0);
+export function isQueuedCopyAtQos0({ retain, message }: Arrival, { subscriptions }: TopicView): boolean {
+  return !retain && subscriptions.some(({ isResumed, qos }) => isResumed && Math.min(qos, message.qos) === 0);
 }
 
 /** A further SUBSCRIBE does not repeat a retained message after a newer command that waited, or the value would go back. */

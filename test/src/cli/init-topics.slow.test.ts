@@ -175,17 +175,41 @@ test.each([
 });
 
 test.each([
-  ['', undefined, 'up to 7d, the retention of the topic "commands". If a late'],
-  ['--layout tasmota', '1m', 'up to 1m. If a device sleeps'],
-  ['--layout esphome', '1m', 'up to 1m.'],
-  ['--layout shelly', '1m', 'up to 1m.'],
-  ['--layout shelly --command-lifetime 0s', undefined, 'up to 7d'],
-  ['--command-lifetime 1h30m', '90m', 'up to 90m.'],
-  ['--command-lifetime 3650d', '3650d', 'up to 7d, the retention of the topic "commands". To reach 3650d'],
-])('init --fleet %s sets and prints how long commands wait', async (options, value, notice) => {
+  ['', [true, undefined], 'up to 1h, or 7d in a persistent session'],
+  ['--layout tasmota', ['1m', undefined], 'up to 1m, or 7d in a persistent session'],
+  ['--layout esphome', ['1m', undefined], 'raise mqtt.keep_commands'],
+  ['--layout shelly', ['1m', undefined], 'up to 1m,'],
+  ['--layout shelly --command-lifetime 0s', [true, '0s'], 'up to 7d'],
+  ['--command-lifetime 1h30m', [true, '90m'], 'up to 90m.'],
+  [
+    '--command-lifetime 3650d',
+    [true, '3650d'],
+    'up to 7d, the retention of the topic "commands". To reach 3650d',
+  ],
+])('init --fleet %s sets and prints how long commands wait', async (options, values, notice) => {
   const { read, out } = await init(`--fleet ${options}`.trim());
-  expect(read().raw.values.mqtt.command_lifetime).toBe(value);
+  const { mqtt } = read().raw.values;
+  expect([mqtt.keep_commands, mqtt.command_lifetime]).toEqual(values);
   expect(out).toContain(notice);
+});
+
+test.each([
+  ['', [false, 0, 0]],
+  ['keep_commands = true', [true, undefined, 0]],
+  ['keep_commands = "TRUE"', [true, undefined, 0]],
+  ['keep_commands = "0s"', [true, 0, 0]],
+  ['keep_commands = true\ncommand_lifetime = "0s"', [true, 0, 0]],
+  ['keep_commands = true\ncommand_lifetime = "2s"', [true, 2000, 2000]],
+  ['keep_commands = "false"\ncommand_lifetime = "2s"', [false, 2000, 2000]],
+  ['keep_commands = "1s"\ncommand_lifetime = "2s"', [true, 1000, 2000]],
+])('the lifetimes of commands follow from %j', (keys, expected) => {
+  const { mqtt } = parseConfig(`${LISTENER}\n[mqtt]\n${keys}`, '/polylog.toml', {}).broker;
+  expect([mqtt.keepCommands, mqtt.keptLifetimeMs, mqtt.commandLifetimeMs]).toEqual(expected);
+});
+
+test.each(['"60"', '"soon"', '"3651d"', '60'])('keep_commands = %s is refused', (value) => {
+  const text = `${LISTENER}\n[mqtt]\nkeep_commands = ${value}`;
+  expect(() => parseConfig(text, '/polylog.toml', {})).toThrow(/keep_commands.*true, false or/);
 });
 
 test('every machine of a new cluster gets the lifetime of commands', async () => {

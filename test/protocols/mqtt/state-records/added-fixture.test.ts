@@ -2,13 +2,16 @@ import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { decodeApplied } from '../../../../protocols/mqtt/state-records/added-record.ts';
 import { decodeDelivery, hasHeldCommands } from '../../../../protocols/mqtt/state-records/delivery-record.ts';
-import { decodeHeld, encodeHeld } from '../../../../protocols/mqtt/state-records/held-record.ts';
+import { decodeHeld, encodeHeld, encodeOwed } from '../../../../protocols/mqtt/state-records/held-record.ts';
 import {
   decodeSession,
   isQueue,
   isUnused,
 } from '../../../../protocols/mqtt/state-records/session-records.ts';
-import { decodeSubscriptions } from '../../../../protocols/mqtt/state-records/subscription-record.ts';
+import {
+  decodeSubscriptions,
+  OWED_CHUNK,
+} from '../../../../protocols/mqtt/state-records/subscription-record.ts';
 
 function recordsOf(fixture: string): Buffer[] {
   return readFileSync(new URL(`../../../fixtures/${fixture}`, import.meta.url), 'utf8')
@@ -65,12 +68,15 @@ it('reads the notes after the held commands', () => {
   expect(decodeSubscriptions(held!)).toEqual([]);
 });
 
-it('appends the exemptions, so that release 0.9.0 reads the rest', () => {
-  const [held] = recordsOf('device-queue-2.txt');
-  const { notes, ...rest } = decodeHeld(held!);
-  const exemptions = [{ topic: 'commands/pump', stamp: 2 ** 52, offset: 301, lastStamp: 2 ** 52 + 9 }];
-  const record = { ...rest, notes: { ...notes, exemptions } };
-  const value = encodeHeld(record);
-  expect(value.subarray(0, held!.length)).toEqual(held);
-  expect(decodeHeld(value)).toEqual(record);
+it('reads the claims and the further chunks of owed topics, which are no subscriptions', () => {
+  const [held, owed] = recordsOf('device-queue-3.txt');
+  const record = decodeHeld(held!, new Map([[OWED_CHUNK + 1, owed]]));
+  expect(record.notes).toMatchObject({
+    owedTopics: ['commands/pump/a'],
+    moreOwedTopics: [[], ['commands/pump/b']],
+    exemptions: [{ topic: 'commands/pump/c', lastStamp: 2 ** 52 }],
+    claims: [{ filter: 'commands/pump/#', ends: [{ partition: 1, offset: 309 }] }],
+  });
+  expect([encodeHeld(record), encodeOwed(['commands/pump/b'])]).toEqual([held, owed]);
+  expect([held!, owed!].flatMap(decodeSubscriptions)).toEqual([]);
 });

@@ -1,13 +1,11 @@
-// The devices for which this node has given up a large command. `polylog status` names them.
+// The devices for which this node has given up a command for one reason. `polylog status` names them.
 import type { Clock } from '../../port/index.ts';
 
-/** A payload up to this size is not assumed to exceed a device's buffer. */
-export const SMALL_BYTES_MAX = 128;
 const REPORT_MS = 3_600_000;
 /** Beyond this number, the oldest entry is forgotten. */
 const DEVICES_MAX = 1000;
 
-export class OversizedDevices {
+export class RecentDevices {
   readonly #clock: Clock;
   /** Oldest first. */
   readonly #byName = new Map<string, { readonly bytes: number; readonly atMs: number }>();

@@ -1,0 +1,285 @@
+// The rules for waiting commands, with their lifetimes, at sizes on both sides of each limit.
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { OWN_TOPICS_MAX, SHARED_TOPICS_MAX } from '../../protocols/mqtt/commands/look-ahead.ts';
+import { RecordReader } from '../../protocols/mqtt/reader/record-reader.ts';
+import { Semaphore } from '../../storage/base/semaphore.ts';
+import { crashImageOf, expectCommands, Fleet, POLL, startFleet, tomlOf } from '../end-to-end/added-fleet.ts';
+import { SkippingClock } from '../helpers/clocks.ts';
+import { startCluster } from '../helpers/cluster.ts';
+import { subscribe } from '../helpers/mqtt-operations.ts';
+import { unpackFixture } from '../release/data-archive.ts';
+import { newDirectory, spyOn } from '../src/backup/points/fixture.ts';
+import { CLEAN, drain, numbers, powerOff, produce, send, wake, wakeUp } from './traffic.ts';
+
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+const DEFAULT = 'keep_commands = true';
+const LAYOUT = 'keep_commands = "1m"';
+const PERSISTENT = {};
+const SLOW = { timeout: 280_000 };
+
+async function start(settings: string, ...names: string[]) {
+  const fleet = await startFleet(newDirectory(), settings);
+  await fleet.add(...names);
+  return fleet;
+}
+
+function restart(fleet: Awaited<ReturnType<typeof start>>, settings: string, downtimeMs = 0) {
+  const clock = Object.assign(new SkippingClock(), { skewMs: fleet.clock.now() - Date.now() + downtimeMs });
+  return startFleet(crashImageOf(fleet), settings, clock);
+}
+
+/** Subscribes with a window of one message. */
+async function wakeSlowly(fleet: Fleet, name: string, isClean = true) {
+  const properties = { receiveMaximum: 1, sessionExpiryInterval: isClean ? 0 : 86_400 };
+  const device = await fleet.logIn(name, { clean: isClean, properties }, 5);
+  await subscribe(device, `commands/${name}/#`);
+  return device;
+}
+
+const problemsOf = async (fleet: Fleet) => JSON.stringify(await fleet.get('problems'));
+
+describe('the default lifetime', () => {
+  test('expires the commands of a clean device after an hour, and names the setting', async () => {
+    const fleet = await start(DEFAULT, 'plug');
+    await fleet.command('plug', 'ON');
+    fleet.clock.skip(6 * 24 * HOUR);
+    await fleet.command('plug/mode', 'auto');
+    fleet.clock.skip(59 * MINUTE);
+    expect(await wakeUp(fleet, 'plug')).toEqual(['auto']);
+    await fleet.expectReceipts('plug', 'ON expired', 'auto acknowledged');
+    expect(await problemsOf(fleet)).toMatch(/commands-expired.*plug.*mqtt\.keep_commands/);
+  });
+
+  test('spares the commands from before it applied, although it has expired a later one', async () => {
+    const before = await start(`${DEFAULT}\ncommand_lifetime = "0s"`, 'plug');
+    await before.command('plug/old', 'old');
+    const upgraded = await restart(before, DEFAULT);
+    await upgraded.command('plug/new', 'new');
+    const fleet = await restart(upgraded, DEFAULT, 2 * HOUR);
+    await fleet.polylog('clock accept');
+    expect(await fleet.get('commands/new?to=plug')).toMatchObject({ state: 'dropped' });
+    expect(await fleet.get('commands/old?to=plug')).toMatchObject({ state: 'waiting', expiresAtMs: null });
+    expect(await wakeUp(fleet, 'plug')).toEqual(['old']);
+  });
+});
+
+describe.each([DEFAULT, LAYOUT])('with %s', (settings) => {
+  test('a persistent device at QoS 1 gets a command that has expired for the others', async () => {
+    const fleet = await start(settings, 'clean', 'lazy', 'persistent');
+    await wakeUp(fleet, 'lazy', 0, PERSISTENT);
+    await wakeUp(fleet, 'persistent', 1, PERSISTENT);
+    await fleet.command('persistent', 'own');
+    await fleet.command('@all', 'unwanted');
+    for (const name of ['clean', 'lazy']) await fleet.command(name, name);
+    fleet.clock.skip(2 * HOUR);
+    for (const name of ['clean', 'lazy'])
+      expect(await fleet.get(`commands/${name}?to=${name}`)).toMatchObject({ state: 'dropped' });
+    expect(await fleet.get('commands/own?to=persistent')).toMatchObject({
+      state: 'waiting',
+      expiresAtMs: null,
+    });
+    expect(await fleet.get('mqtt/devices/persistent')).toMatchObject({ queued: 1 });
+    await fleet.reload(tomlOf('keep_commands = "0s"'));
+    expect(await wakeUp(fleet, 'persistent', 1, PERSISTENT)).toEqual(['own']);
+    expect(await wakeUp(fleet, 'lazy', 0, PERSISTENT)).toEqual([]);
+    expect(await wakeUp(fleet, 'clean')).toEqual([]);
+    expect(await problemsOf(fleet)).not.toContain('commands-expired');
+  });
+});
+
+test.each([
+  ['"1m"', '"1d"', [], ['ON']],
+  ['"1d"', '"1m"', ['ON'], []],
+])(
+  'keep_commands = %s and command_lifetime = %s each govern their commands',
+  async (kept, queued, ...expected) => {
+    const fleet = await start(`keep_commands = ${kept}\ncommand_lifetime = ${queued}`, 'clean', 'persistent');
+    await wakeUp(fleet, 'persistent', 1, PERSISTENT);
+    for (const name of ['clean', 'persistent']) await fleet.command(name, 'ON');
+    fleet.clock.skip(HOUR);
+    // The device could still start clean.
+    expect(await fleet.get('commands/ON?to=persistent')).toMatchObject({ state: 'waiting' });
+    expect([await wakeUp(fleet, 'clean'), await wakeUp(fleet, 'persistent', 1, PERSISTENT)]).toEqual(
+      expected,
+    );
+  },
+);
+
+describe.each(['link', 'crash'])('a %s that ends a catch-up', (cause) => {
+  const interrupt = async (fleet, device, downtimeMs) => {
+    if (cause === 'crash') return restart(fleet, LAYOUT, downtimeMs);
+    await powerOff(fleet, device, 'gw');
+    fleet.clock.skip(downtimeMs);
+    return fleet;
+  };
+
+  test.each([
+    [1, true],
+    [1, false],
+    [OWN_TOPICS_MAX - 2, true],
+    [OWN_TOPICS_MAX, true],
+    [2000, false],
+  ])('leaves none of %i relays on (clean: %s), and other commands expire', SLOW, async (count, isClean) => {
+    const before = await start(LAYOUT, 'gw');
+    const sendAll = (word: string) =>
+      Promise.all(numbers(count).map((id) => send(before, `gw/${id}`, `${word} ${id}`)));
+    await sendAll('ON');
+    await send(before, 'gw/door', 'open');
+    await sendAll('OFF');
+    await send(before, 'gw/light', ['dim', 'bright']);
+    const device = await wakeSlowly(before, 'gw', isClean);
+    await expectCommands(device, ...numbers(count).map((id) => `ON ${id}`));
+    await device.expect('publish');
+    const fleet = await interrupt(before, device, HOUR);
+    expect(await wakeUp(fleet, 'gw')).toEqual(numbers(count).map((id) => `OFF ${id}`));
+    await send(fleet, 'gw/0', 'late');
+    fleet.clock.skip(HOUR);
+    expect(await wakeUp(fleet, 'gw')).toEqual([]);
+  });
+
+  test('still sends a later command that arrived during the catch-up', async () => {
+    const before = await start(LAYOUT, 'gw');
+    await send(before, 'gw/first', 'first');
+    await send(before, 'gw/relay', 'ON');
+    await send(before, 'gw/door', 'open');
+    const device = await wakeSlowly(before, 'gw');
+    const { messageId } = await device.expect('publish');
+    await send(before, 'gw/relay', 'OFF');
+    device.send({ cmd: 'puback', messageId });
+    await expectCommands(device, 'ON');
+    await device.expect('publish');
+    expect(await wakeUp(await interrupt(before, device, HOUR), 'gw')).toEqual(['OFF']);
+  });
+
+  test('does not revive the retained commands that were cleared or replaced before the subscription', async () => {
+    const before = await start(LAYOUT, 'gw');
+    await send(before, 'gw/mode', '1', { retain: true });
+    await send(before, 'gw/config', ['a', 'b'], { expirySeconds: 3600 });
+    await send(before, 'gw/mode', '2', { retain: true });
+    await send(before, 'gw/door', ['open', ''], { retain: true });
+    const device = await wakeSlowly(before, 'gw', false);
+    await device.expect('publish');
+    const fleet = await interrupt(before, device, 0);
+    const resumed = await fleet.logIn('gw', { properties: { sessionExpiryInterval: 60 } }, 5);
+    expect(resumed.connack.sessionPresent).toBe(true);
+    const received = await drain(fleet, resumed, 'gw');
+    expect([...new Set(received.map((each) => each.replace('!', '')))]).toEqual(['a', 'b', '2']);
+  });
+});
+
+test.each([
+  [2000, 1],
+  [2000, 0],
+  ...(process.env['POLYLOG_COMMAND_TOPICS']
+    ? [1, 0].map((qos) => [Number(process.env['POLYLOG_COMMAND_TOPICS']), qos])
+    : []),
+])('each of %i topics ends on its overdue OFF, at QoS %i', SLOW, async (count, qos) => {
+  const fleet = await start(LAYOUT, 'gw');
+  for (const [word, expirySeconds] of [['ON', 36_000], ['OFF']])
+    for (let from = 0; from < count; from += 1000)
+      await Promise.all(
+        numbers(1000, from).map((id) => send(fleet, `gw/${id}`, `${word} ${id}`, { expirySeconds })),
+      );
+  fleet.clock.skip(HOUR);
+  const expected = ['ON', 'OFF'].flatMap((word) => numbers(count).map((id) => `${word} ${id}`));
+  expect(await wakeUp(fleet, 'gw', qos)).toEqual(expected);
+});
+
+test.each([1100, 2100])(
+  'beside %i requests, a stream of setpoints gives its first and its newest',
+  SLOW,
+  async (count) => {
+    const fleet = await start(DEFAULT, 'gw');
+    await Promise.all(numbers(count).map((id) => send(fleet, `gw/rpc/${id}`, 'request')));
+    await send(fleet, 'gw/level', 'first');
+    for (let from = 0; from < 20_000; from += 1000)
+      await send(fleet, 'gw/level', numbers(1000, from), { qos: 0 });
+    expect(await wakeUp(fleet, 'gw')).toEqual([...Array(count).fill('request'), 'first', '19999']);
+  },
+);
+
+test('a backlog of many topics waits for memory, and delays no small one', async () => {
+  const fleet = await start(DEFAULT, 'first', 'second', 'small');
+  for (const name of ['first', 'second'])
+    await Promise.all(numbers(OWN_TOPICS_MAX + 1).map((id) => send(fleet, `${name}/${id}`, id)));
+  await send(fleet, 'small', ['ON', 'OFF']);
+  const acquire = spyOn(Semaphore.prototype, 'acquire');
+  const first = await wakeSlowly(fleet, 'first');
+  await first.expect('publish');
+  const index = acquire.mock.calls.findIndex(
+    ([owner, topics]) => owner === 'first' && topics > OWN_TOPICS_MAX,
+  );
+  const memory = acquire.mock.contexts[index];
+  await memory.acquire(undefined, SHARED_TOPICS_MAX - memory.bytes);
+  const second = await wake(fleet, 'second');
+  await expect.poll(() => memory.hasWaiters, POLL).toBe(true);
+  expect(await wakeUp(fleet, 'small')).toEqual(['ON', 'OFF']);
+  await powerOff(fleet, first, 'first');
+  const held = memory.bytes;
+  expect(await drain(fleet, second, 'second')).toEqual(numbers(OWN_TOPICS_MAX + 1));
+  expect(memory.bytes).toBeLessThanOrEqual(held);
+  expect(memory.bytes).toBeLessThan(SHARED_TOPICS_MAX - OWN_TOPICS_MAX);
+});
+
+test('a sensor that never subscribes reads none of the broadcasts that wait for it', async () => {
+  const fleet = await start(DEFAULT, 'sensor');
+  await send(fleet, '@all', numbers(1000));
+  await send(fleet, '@all', numbers(10), { qos: 0 });
+  const reads = spyOn(RecordReader.prototype, 'open');
+  const sensor = await fleet.logIn('sensor', CLEAN);
+  sensor.send({ cmd: 'pingreq' });
+  await sensor.expect('pingresp');
+  sensor.send({ cmd: 'disconnect' });
+  await sensor.end();
+  expect(reads).not.toHaveBeenCalled();
+});
+
+test.each([
+  [`${DEFAULT}\ncommand_lifetime = "1m"`, []],
+  [DEFAULT, ['dim', 'open again']],
+])('the sessions that release 0.10.0 stored in a catch-up finish it, with %j', async (settings, others) => {
+  const directory = newDirectory();
+  const { writtenAtMs } = unpackFixture('9824508f', 'catch-up', directory);
+  const clock = Object.assign(new SkippingClock(), { skewMs: writtenAtMs - Date.now() });
+  const fleet = await startFleet(directory, settings, clock);
+  clock.skip(2 * HOUR);
+  for (const name of ['clean-0', 'clean-1', 'persistent-0', 'persistent-1'])
+    expect(await wakeUp(fleet, name, 1, name.startsWith('clean') ? CLEAN : PERSISTENT), name).toEqual([
+      'OFF',
+      ...others,
+    ]);
+});
+
+describe("a Kafka producer's retained command", () => {
+  const RETAIN = { headers: [{ name: 'mqtt.retain', value: '1' }] };
+
+  test.each([
+    ['is too large', 'retained_size_max = "100B"', ['kept!']],
+    ['finds the store full', 'retained_count_max = 2', ['kept!']],
+    ['finds the store off', 'retained_count_max = 0', ['kept', 'cleared']],
+  ])('waits as an ordinary one if it %s, also after a crash', async (_, limit, others) => {
+    const settings = `${LAYOUT}\n${limit}`;
+    const before = await start(settings, 'plug');
+    const large = ['a', 'b'].map((letter) => letter.repeat(200));
+    for (const word of ['kept', 'cleared'])
+      await produce(before, `plug/${word}`, word, { ...RETAIN, partition: 0 });
+    for (const value of large) await produce(before, 'plug/large', value, { ...RETAIN, partition: 0 });
+    await expect.poll(() => before.polylog('devices messages plug'), POLL).not.toContain('replaced');
+    if (others.length === 1) await before.polylog('retained clear commands/plug/cleared');
+    const fleet = await restart(before, settings);
+    expect(await wakeUp(fleet, 'plug')).toEqual([...others, ...large]);
+  });
+
+  test('that could not be retained waits on every node', SLOW, async () => {
+    const toml = `anonymous = true\n${tomlOf('keep_commands = "0s"\nretained_count_max = 0')}`;
+    const cluster = await startCluster({ toml });
+    onTestFinished(() => cluster.stop());
+    const fleet = new Fleet(() => cluster.nodes.map(({ broker }) => broker));
+    await fleet.add('plug');
+    for (const { broker } of cluster.nodes) {
+      await produce(fleet, 'plug', 'ON', RETAIN);
+      expect(await wakeUp(new Fleet(() => [broker]), 'plug')).toEqual(['ON']);
+    }
+  });
+});
