@@ -110,6 +110,8 @@ export interface UnretainedCommands {
   /** The partition's leader calls this or {@link interrupt} for each record with the flag, in order. */
   add(partition: Partition, offset: number): void;
   interrupt(partition: Partition, isCommand: () => boolean): void;
+  /** Returns whether the earlier additions are durable. Never rejects. */
+  flush(): Promise<boolean>;
 }
 
 export interface Security {

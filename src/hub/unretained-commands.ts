@@ -2,6 +2,7 @@
 // ones that an operator has cleared, which must never be delivered. A command that is missing here counts as cleared.
 import type { UnretainedCommands } from '../../protocols/port/hub.ts';
 import type { Partition, Topics } from '../../protocols/port/index.ts';
+import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
 import type { Clock } from '../../storage/base/environment.ts';
 import { delay } from '../../storage/base/timeout.ts';
 import type { MetaStore } from '../../storage/index.ts';
@@ -25,6 +26,7 @@ export class StoredUnretainedCommands implements UnretainedCommands {
   readonly #changed = new Map<string, readonly Run[]>();
   /** The partitions whose last run can grow, with its leader epoch. Another leader may have retained commands since. */
   readonly #open = new WeakMap<Partition, number>();
+  readonly #writes = new CoalescedWork(() => this.#write());
   #isWriting = false;
 
   /** @throws StorageError */
@@ -53,11 +55,15 @@ export class StoredUnretainedCommands implements UnretainedCommands {
     runs.push([grows ? runs.pop()![0] : offset, offset]);
     this.#open.set(log, log.leaderEpoch);
     this.#changed.set(key, runs.slice(-RUNS_MAX));
-    if (!this.#isWriting) void this.#write();
+    if (!this.#isWriting) void this.#writeUntilStored();
   }
 
   interrupt(log: Partition, isCommand: () => boolean): void {
     if (this.#open.has(log) && isCommand()) this.#open.delete(log);
+  }
+
+  async flush(): Promise<boolean> {
+    return this.#changed.size === 0 || this.#writes.run();
   }
 
   close(): void {
@@ -70,20 +76,27 @@ export class StoredUnretainedCommands implements UnretainedCommands {
   }
 
   /** Never rejects. */
-  async #write(): Promise<void> {
+  async #writeUntilStored(): Promise<void> {
     this.#isWriting = true;
     while (this.#changed.size > 0 && this.#host !== undefined) {
-      const { clock, topics } = this.#host;
-      const stored = this.#stored!;
-      const changes = new Map<string, readonly Run[] | undefined>(this.#changed);
-      for (const key of stored.entries.keys())
-        if (topics.getById(key.slice(0, key.lastIndexOf('.'))) === undefined) changes.set(key, undefined);
-      const failure = await stored.update(() => changes).catch(() => 'failed');
-      for (const [key, runs] of failure === undefined ? changes : [])
-        if (this.#changed.get(key) === runs || runs === undefined) this.#changed.delete(key);
+      const { clock } = this.#host;
+      await this.flush();
       if (this.#changed.size > 0) await delay(clock, WRITE_INTERVAL_MS);
     }
     this.#isWriting = false;
+  }
+
+  async #write(): Promise<boolean> {
+    if (this.#host === undefined) return false;
+    const { topics } = this.#host;
+    const stored = this.#stored!;
+    const changes = new Map<string, readonly Run[] | undefined>(this.#changed);
+    for (const key of stored.entries.keys())
+      if (topics.getById(key.slice(0, key.lastIndexOf('.'))) === undefined) changes.set(key, undefined);
+    if ((await stored.update(() => changes).catch(() => 'failed')) !== undefined) return false;
+    for (const [key, runs] of changes)
+      if (this.#changed.get(key) === runs || runs === undefined) this.#changed.delete(key);
+    return true;
   }
 }
 

@@ -266,7 +266,7 @@ export class FakeHub implements Hub {
   readonly clock = new TestClock(1_700_000_000_000);
   readonly arrivals = new ArrivalClock(this.clock);
   readonly commandCutoffs = { current: {}, async raise() {}, async noteUpgrade() {} };
-  readonly unretained = { includes: () => false, add() {}, interrupt() {} };
+  readonly unretained = { includes: () => false, add() {}, interrupt() {}, flush: async () => true };
   readonly log = new TestLog();
   readonly memory = createMemoryBudget(this.clock);
   readonly topics: FakeTopics;

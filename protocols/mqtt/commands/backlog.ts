@@ -82,7 +82,7 @@ export class Backlog {
       if (message.retain && !isRefreshed) return refresh().then(() => note(item, isPassed));
       if (kept !== undefined && message.isFrom(queue.subscriber.clientIdBytes)) return true;
       if (isPassed && !commands.includes(message)) return true;
-      if (origin.stamp <= (possiblyOwed?.get(topic) ?? -1)) owed.add(topic);
+      if (message.remainingMs > 0 && origin.stamp <= (possiblyOwed?.get(topic) ?? -1)) owed.add(topic);
       if (!isPassed && message.qos === 0) {
         const mayWait = message.retain || this.topics.has(topic) || owed.has(topic);
         if (!mayWait || !kept?.includes(message)) return true;

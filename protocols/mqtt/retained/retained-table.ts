@@ -96,6 +96,7 @@ export class RetainedTable {
   /** By state partition. */
   readonly #logStats = new Map<number, LogStats>();
   readonly #clock: Clock;
+  readonly #unretained: Hub['unretained'];
   /** Writes in flight by topic. The index does not reflect them yet. */
   readonly #writesInFlight = new TopicCounts();
   readonly #pendingWrites = new Set<Promise<unknown>>();
@@ -112,8 +113,9 @@ export class RetainedTable {
   #closed = false;
   #table: StateTable | undefined;
 
-  private constructor(clock: Clock, cacheBytesMax: number, cacheCountMax: number) {
+  private constructor({ clock, unretained }: Hub, cacheBytesMax: number, cacheCountMax: number) {
     this.#clock = clock;
+    this.#unretained = unretained;
     this.#cache = new MessageCache(cacheBytesMax, cacheCountMax);
   }
 
@@ -122,7 +124,7 @@ export class RetainedTable {
     cacheBytesMax: number,
     cacheCountMax = Number.POSITIVE_INFINITY,
   ): Promise<RetainedTable> {
-    const table = new RetainedTable(hub.clock, cacheBytesMax, cacheCountMax);
+    const table = new RetainedTable(hub, cacheBytesMax, cacheCountMax);
     hub.memory.pressure.caches.add(() => table.#cache.clear());
     table.#stopListening = hub.topics.onChange(({ kind, topic }) => {
       if (kind !== 'deleted') return;
@@ -324,6 +326,11 @@ export class RetainedTable {
     forward?: TableWriter,
   ): Promise<undefined | AppendRejected> {
     // A checkpoint must not become durable before the deferred changes that it covers.
+    if (!(await this.#unretained.flush()))
+      return {
+        refused: 'storage',
+        message: 'The list of commands that were not retained could not be stored',
+      };
     const flushFailure = await this.#openTable.flush?.();
     if (flushFailure !== undefined) return flushFailure;
     const byPartition = new Map<number, StateRecord[]>();

@@ -275,6 +275,7 @@ it('every MQTT configuration key has a reload test', () => {
   const {
     mappings: _,
     keepCommands: _kept,
+    keptLifetimeMs: _keptLifetime,
     commandLifetimeMs: _lifetime,
     ...configured
   } = validConfig('[[listener]]\nname = "m"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"').broker.mqtt;
