@@ -123,6 +123,7 @@ export interface SinkView {
   readonly lost: number;
   readonly looped: number;
   readonly held: number;
+  readonly givenUp?: number | undefined;
   readonly failures: number;
   readonly lastError: { readonly message: string; readonly atMs: number } | null;
   readonly lastRejection: SinkRejection | null;
@@ -137,6 +138,12 @@ export interface SinkPosition {
 /** Rejected records, from `offset` on, that wait for the target to accept another record. */
 export interface SinkHold extends SinkPosition {
   readonly records: number;
+}
+
+export interface SinkGivenUpRecord {
+  readonly offset: number;
+  /** Never quotes the record. */
+  readonly reason: string;
 }
 
 export interface SinkTestRecord {
@@ -161,8 +168,8 @@ export interface SinkAdmin {
   ownerOf(name: string): number;
   /** False if this node is the owner, there is none, or the owner lacks the sink's declaration. */
   mayRunElsewhere(name: string): Promise<boolean>;
-  /** When this node last saw one of the sink's records rejected or lost. */
-  lastDropAtMs(name: string): number | undefined;
+  /** When this node last wrote one of the sink's records to its dead-letter topic. */
+  lastDeadLetterAtMs(name: string): number | undefined;
   /**
    * Checks the target from this node, without changing it. Undefined for an unknown sink.
    * @param mayRead selects the topics whose records may be tried and shown; by default none
@@ -172,6 +179,14 @@ export interface SinkAdmin {
   holds(name: string): readonly SinkHold[];
   /** Treats the held records of these partitions as being at fault, unless the target accepts them at the next attempt. */
   release(name: string, partitions: readonly Partition[]): void;
+  /** The records that can be sent again, and those lost since the last dismissal. 0 unless this node runs the sink. */
+  undelivered(name: string): { readonly givenUp: number; readonly lost: number };
+  /** The rejected records that were given up without a dead-letter topic, in ascending order. */
+  givenUp(name: string, partition: Partition): readonly SinkGivenUpRecord[];
+  /** Durably queues given-up records to be sent again. Returns their number, or the reason if it failed. */
+  redrive(name: string, partitions: readonly Partition[], countMax: number): Promise<number | string>;
+  /** Durably forgets the given-up and lost records. Returns like {@link redrive}. */
+  dismiss(name: string, partitions: readonly Partition[]): Promise<number | string>;
   /** Undefined unless this node runs the sink. */
   positions(name: string): readonly SinkPosition[] | undefined;
   /**

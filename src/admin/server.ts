@@ -76,6 +76,7 @@ import { quotaRoutes } from './security/quotas.ts';
 import { ruleRoutes } from './security/rules.ts';
 import { userRoutes } from './security/users.ts';
 import { seriesRoute } from './series/route.ts';
+import { sinkGivenUpRoutes } from './sinks/given-up-routes.ts';
 import { sinkRoutes } from './sinks/routes.ts';
 import { tailRoute } from './tail/routes.ts';
 import { topicOffsetRoutes } from './topics/offset-routes.ts';
@@ -212,6 +213,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   mqttPublishRoutes(server, target);
   mappingRoutes(server, target);
   sinkRoutes(server, target);
+  sinkGivenUpRoutes(server, target);
   delayedRoutes(server, target);
   openApiRoute(server, version, (documentServer) => addRoutes(documentServer, options, auth));
 }

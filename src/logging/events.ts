@@ -219,7 +219,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       "A sink's cursor was beyond the end of its partition, as after a restore, and was moved back.",
     'sink-failed': 'A sink could not start, read, write or store its cursors. It retries with backoff.',
     'sink-record-rejected':
-      "A sink's target rejected a record permanently. It was written to the dead-letter topic, or skipped.",
+      "A sink's target rejected a record permanently. It was written to the dead-letter topic, or remembered for `polylog sinks redrive`.",
     'backlog-given-up':
       'Space was short, so records past their retention were deleted before a bridge or sink had forwarded them.',
     'sink-records-lost': 'Records were deleted from the log before a sink had read them.',

@@ -187,6 +187,10 @@ export const METRICS = {
     'result',
   ),
   sink_held_records: gauge('Rejected records that wait for the target to accept another', 'sink'),
+  sink_given_up_records: gauge(
+    'Records that a sink gave up without a dead-letter topic, and can send again',
+    'sink',
+  ),
   sink_failures_total: counter('Failed attempts of the sink, which are retried', 'sink'),
 
   backlog_spared_bytes: gauge('Size of the segments that outlast their retention for a bridge or sink'),

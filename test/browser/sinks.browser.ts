@@ -28,6 +28,10 @@ it("shows an outage and a target's text, and tests and resets the sink", async (
   await ui.confirm('Release');
   await ui.sees('1 skipped');
 
+  await ui.click('Given up');
+  await ui.sees('orders/0 offset 0');
+  await ui.confirm('Cancel');
+
   await ui.click('Test');
   await ui.click('Run test');
   await ui.sees('answered a HEAD request with 200 OK');

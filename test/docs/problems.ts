@@ -131,7 +131,8 @@ const CONDITIONS: Record<string, string> = {
     "A partition's small segments cannot be [merged](../internals/storage-format.md#merged-segments)",
   'segments-damaged': 'Segments have missing or corrupt records',
   'sink-down': 'A sink is retrying, or no node runs it',
-  'sink-dropping': "A sink's record was rejected or lost to retention in the last 15 minutes",
+  'sink-dropping':
+    'A sink has [given-up or lost records](../guides/sinks.md#given-up-records), or wrote a dead letter in the last 15 minutes',
   'sparkplug-births-failing':
     '[Sparkplug births](../reference/schema-reference.md#sparkplug-b) could not be stored in the last minute',
   'sparkplug-births-lost': 'Sparkplug births were dropped in the last day, so some metrics may have no name',

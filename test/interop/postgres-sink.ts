@@ -93,6 +93,11 @@ const missingPartition = postgresCase('waits for a missing table partition', asy
     await server.query('CREATE TABLE july PARTITION OF plant FOR VALUES FROM (7) TO (8)');
     await hub.untilView({ state: 'running', lag: 0, written: 4, skipped: 1 });
     deepEqual(await server.query('SELECT month FROM plant ORDER BY 1'), [['6'], ['7'], ['7'], ['7']]);
+    await server.query('ALTER TABLE plant DROP CONSTRAINT plant_month_check');
+    match((await hub.command('sinks given-up out')).output, /plant +0 +3 +.*23514/);
+    await hub.command('sinks redrive out');
+    await hub.untilView({ state: 'running', lag: 0, written: 5, givenUp: 0 });
+    deepEqual(await server.query('SELECT count(*), min(month) FROM plant'), [['5', '0']]);
   });
 });
 

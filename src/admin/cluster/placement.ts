@@ -179,5 +179,8 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
   }),
   resetSink: SINK,
   releaseSink: SINK,
+  listSinkGivenUp: SINK,
+  dismissSinkGivenUp: SINK,
+  redriveSink: SINK,
   deleteSink: SINK,
 };

@@ -503,13 +503,22 @@ async function* bridges({ target: { hub, messaging } }: CheckContext): AsyncGene
 
 async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> {
   const link = pageLink('sinks');
-  for (const { name, state, error: reason, deadLettered, skipped, lost } of target.sinks?.list() ?? []) {
+  for (const { name, state, error: reason, deadLettered } of target.sinks?.list() ?? []) {
     if (state === 'retrying' || (state === 'waiting' && !(await target.sinks!.mayRunElsewhere(name))))
       yield error('sink-down', `sink "${name}" is not copying: ${reason}`, link);
-    const dropAtMs = target.sinks!.lastDropAtMs(name);
-    if (dropAtMs === undefined || dropAtMs < target.hub.clock.now() - RECENT_DROP_MS) continue;
-    const counts = `${deadLettered} dead-lettered, ${skipped} skipped, ${lost} lost to retention`;
-    yield warning('sink-dropping', `sink "${name}" has not delivered some records: ${counts}`, link);
+    const { givenUp, lost } = target.sinks!.undelivered(name);
+    const deadLetterAtMs = target.sinks!.lastDeadLetterAtMs(name) ?? Number.NEGATIVE_INFINITY;
+    const counts = [
+      deadLetterAtMs >= target.hub.clock.now() - RECENT_DROP_MS && `${deadLettered} dead-lettered`,
+      givenUp > 0 && `${givenUp} rejected, which "polylog sinks redrive ${name}" sends again`,
+      lost > 0 && `${lost} lost to retention or a limit, which "polylog sinks dismiss ${name}" clears`,
+    ].filter(Boolean);
+    if (counts.length > 0)
+      yield warning(
+        'sink-dropping',
+        `sink "${name}" has not delivered some records: ${counts.join('; ')}`,
+        link,
+      );
   }
 }
 

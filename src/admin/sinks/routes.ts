@@ -1,5 +1,6 @@
 // Routes that list, test, reset, release and delete sinks.
 import * as z from 'zod';
+import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type { SinkPosition } from '../../../protocols/port/index.ts';
 import { cursorResetBody, cursorResetResult, resetCursors, selectTopics } from '../groups/cursor-reset.ts';
 import { requireAccess } from '../http/access.ts';
@@ -9,7 +10,7 @@ import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
-const sinkParams = z.strictObject({ sink: z.string().max(64) });
+export const sinkParams = z.strictObject({ sink: z.string().max(64) });
 
 const sinkSchema = z
   .strictObject({
@@ -32,13 +33,21 @@ const sinkSchema = z
     }),
     written: count,
     deadLettered: count.meta({ description: 'Rejected records that were written to the dead-letter topic.' }),
-    skipped: count.meta({ description: 'Rejected records that were dropped.' }),
-    lost: count.meta({ description: 'Offsets that were deleted from the log before the sink read them.' }),
+    skipped: count.meta({
+      description: 'Rejected records that were given up without a dead-letter topic. At least `givenUp`.',
+    }),
+    lost: count.meta({
+      description:
+        'Offsets that were deleted from the log before the sink had delivered them, including earlier ones until they are dismissed.',
+    }),
     looped: count.meta({
       description: 'Records that a Kafka sink omitted because they came from its target.',
     }),
     held: count.meta({
       description: 'Rejected records that wait for the target to accept another.',
+    }),
+    givenUp: count.optional().meta({
+      description: 'Skipped records that can be sent again. Absent until the cluster is upgraded.',
     }),
     failures: count.meta({ description: 'Failed attempts, which are retried.' }),
     lastError: z.strictObject({ message: z.string(), atMs: count }).nullable(),
@@ -68,6 +77,7 @@ const sinkSchema = z
         lost: 0,
         looped: 0,
         held: 0,
+        givenUp: 0,
         failures: 0,
         lastError: null,
         lastRejection: null,
@@ -164,8 +174,9 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     },
     handler: ({ principal, query }) => {
       requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
-      const items = (target.sinks?.list() ?? []).map(({ lastRejection, ...sink }) => ({
+      const items = (target.sinks?.list() ?? []).map(({ givenUp, lastRejection, ...sink }) => ({
         ...sink,
+        ...(allowsFeature(hub.cluster, 'lasting-losses') && { givenUp }),
         // The target's reason can quote the record.
         lastRejection:
           lastRejection && hub.access.allows(principal, 'read', 'topic', lastRejection.topic)
@@ -222,7 +233,8 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     config: { role: 'operator', errorCodes: ['not_found', 'not_ready'] },
     schema: {
       operationId: 'releaseSink',
-      summary: "Give up a sink's held records. Each is tried once more, and then dead-lettered or skipped.",
+      summary:
+        "Give up a sink's held records. Each is tried once more, and then dead-lettered or remembered.",
       tags: ['sinks'],
       params: sinkParams,
       body: releaseBody,
@@ -279,7 +291,7 @@ function unknownSink(name: string): AdminError {
   return new AdminError('not_found', `sink "${name}" is not configured`, { field: 'sink' });
 }
 
-function selectPositions(
+export function selectPositions(
   { sinks }: AdminTarget,
   name: string,
   topics: readonly string[] | undefined,

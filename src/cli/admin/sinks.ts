@@ -1,7 +1,12 @@
-import type { SinkTestRecord, SinkTestResult, SinkView } from '../../../protocols/port/index.ts';
+import type {
+  SinkRejection,
+  SinkTestRecord,
+  SinkTestResult,
+  SinkView,
+} from '../../../protocols/port/index.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminOptions } from '../admin-client.ts';
-import { collect } from '../arguments.ts';
+import { collect, parsePositiveInteger } from '../arguments.ts';
 import { CommandError } from '../command-error.ts';
 import {
   addAdminCommand,
@@ -11,6 +16,8 @@ import {
   adminAction,
   type CommandLine,
   print,
+  printItems,
+  queryString,
 } from '../subcommands.ts';
 import { table } from '../terminal/table.ts';
 import { addResetCommand, type ResetOptions } from './reset-command.ts';
@@ -31,6 +38,7 @@ Examples:
   polylog sinks test warehouse
   polylog sinks reset warehouse --to time:-1h --dry-run
   polylog sinks release warehouse
+  polylog sinks redrive warehouse
 `;
 
 const sinkPath = (sink: string): string => `/api/v1/sinks/${encodeURIComponent(sink)}`;
@@ -106,6 +114,47 @@ export function addSinkCommands(cli: CommandLine): void {
       ),
     );
 
+  addAdminCommand(sinks, 'given-up', 'list the records that a sink gave up without a dead-letter topic', [
+    'sinks given-up warehouse',
+  ])
+    .argument('<sink>')
+    .action(
+      adminAction(cli, (admin, options: AdminOptions, sink: string) =>
+        printItems(
+          io,
+          options,
+          admin.items<Omit<SinkRejection, 'atMs'>>(`${sinkPath(sink)}/given-up`),
+          ['TOPIC', 'PARTITION', 'OFFSET', 'REASON'],
+          ({ topic, partition, offset, reason }) => [topic, partition, offset, reason],
+        ),
+      ),
+    );
+
+  addAdminCommand(sinks, 'redrive', 'send the given-up records of a sink again', [
+    'sinks redrive warehouse',
+    'sinks redrive warehouse --limit 10',
+  ])
+    .argument('<sink>')
+    .option('--limit <count>', 'the most records to send again', parsePositiveInteger)
+    .action(
+      adminAction(cli, async (admin, options: AdminOptions & { limit?: number }, sink: string) => {
+        const query = queryString({ limit: options.limit });
+        const reply = await admin.request<{ count: number }>('POST', `${sinkPath(sink)}:redrive${query}`);
+        print(io, options, reply, ({ count }) => `Records to be sent again: ${count}.\n`);
+      }),
+    );
+
+  addAdminCommand(sinks, 'dismiss', 'forget the given-up and lost records of a sink', [
+    'sinks dismiss warehouse',
+  ])
+    .argument('<sink>')
+    .action(
+      adminAction(cli, async (admin, options: AdminOptions, sink: string) => {
+        const reply = await admin.request<{ count: number }>('DELETE', `${sinkPath(sink)}/given-up`);
+        print(io, options, reply, ({ count }) => `Records dismissed: ${count}.\n`);
+      }),
+    );
+
   addDeleteCommand(cli, sinks, {
     verb: 'delete',
     description: 'delete the cursors of a sink that is no longer configured',
@@ -137,6 +186,7 @@ function* notesOf(sink: SinkView): Generator<string> {
   else if (lastError !== null)
     yield `Last error, at ${new Date(lastError.atMs).toISOString()}: ${lastError.message}`;
   if (sink.held > 0) yield `Rejected records that are held: ${sink.held}.`;
+  if (sink.givenUp) yield `Skipped records that can be sent again: ${sink.givenUp}.`;
   if (sink.looped > 0) yield `Records omitted as a loop: ${sink.looped}.`;
   if (rejection !== null)
     yield `Last rejected record, ${rejection.topic}/${rejection.partition} offset ${rejection.offset}: ${rejection.reason}`;

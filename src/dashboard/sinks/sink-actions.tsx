@@ -1,6 +1,8 @@
 import { useState } from 'preact/hooks';
 import { path, send } from '../api/client.ts';
 import { Form } from '../ui/form.tsx';
+import { PagedTable } from '../ui/paged-table.tsx';
+import { Empty } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
 
 interface Props {
@@ -10,10 +12,13 @@ interface Props {
 
 type Row = Record<string, string | null>;
 
-interface TriedRecord {
+interface Position {
   topic: string;
   partition: number;
   offset: number;
+}
+
+interface TriedRecord extends Position {
   rows: Row[];
   error: string | null;
 }
@@ -24,7 +29,7 @@ interface TestResult {
   records?: TriedRecord[];
 }
 
-const nameOf = ({ topic, partition, offset }: TriedRecord) => `${topic}/${partition} offset ${offset}`;
+const nameOf = ({ topic, partition, offset }: Position) => `${topic}/${partition} offset ${offset}`;
 
 export function TestSink({ sink, close }: Props) {
   const [result, setResult] = useState<TestResult>();
@@ -66,5 +71,26 @@ function TriedRecords({ records }: { records: TriedRecord[] }) {
           ),
       )}
     </>
+  );
+}
+
+const GIVEN_UP_COLUMNS: Column<Position & { reason: string }>[] = [
+  { title: 'Record', cell: nameOf },
+  { title: 'Reason', class: 'fill', cell: ({ reason }) => reason },
+];
+
+export function GivenUpRecords({ sink, close }: Props) {
+  return (
+    <Form
+      submit="Send again"
+      onSubmit={() => send('POST', path`sinks/${sink}:redrive`).then(close)}
+      onCancel={close}
+    >
+      <PagedTable
+        url={path`sinks/${sink}/given-up`}
+        columns={GIVEN_UP_COLUMNS}
+        empty={<Empty title="No records" />}
+      />
+    </Form>
   );
 }

@@ -6,7 +6,7 @@ import { Badge, Card, PageHeader } from '../ui/layout.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
-import { TestSink } from './sink-actions.tsx';
+import { GivenUpRecords, TestSink } from './sink-actions.tsx';
 
 const TONES = { waiting: 'bad', starting: undefined, running: 'good', retrying: 'bad' } as const;
 
@@ -24,6 +24,7 @@ interface Sink {
   lost: number;
   looped?: number;
   held?: number;
+  givenUp?: number;
   lastError: { message: string; atMs: number } | null;
   lastRejection: { topic: string; partition: number; offset: number; reason: string } | null;
 }
@@ -47,7 +48,7 @@ const COLUMNS: Column<Sink>[] = [
   { title: 'Not delivered', class: 'number optional', cell: (sink) => <Undelivered {...sink} /> },
   {
     title: '',
-    cell: ({ name, held = 0 }) => (
+    cell: ({ name, held = 0, givenUp = 0, lost }) => (
       <>
         {held > 0 && (
           <Confirm
@@ -57,7 +58,22 @@ const COLUMNS: Column<Sink>[] = [
             onConfirm={() => send('POST', path`sinks/${name}:release`, {})}
           >
             The held records are tried once more. If the target rejects them again, they go to the dead-letter
-            topic, or are skipped if the sink has none.
+            topic, or are remembered if the sink has none.
+          </Confirm>
+        )}
+        {givenUp > 0 && (
+          <Action label="Given up" title={`Given-up records of ${name}`} kind="quiet">
+            {(close) => <GivenUpRecords sink={name} close={close} />}
+          </Action>
+        )}
+        {givenUp + lost > 0 && (
+          <Confirm
+            label="Dismiss"
+            title={`Dismiss the records of ${name}`}
+            kind="quiet"
+            onConfirm={() => send('DELETE', path`sinks/${name}/given-up`)}
+          >
+            Forget the given-up and lost records? They cannot be sent again afterwards.
           </Confirm>
         )}
         <Action label="Test" title={`Test ${name}`} kind="quiet">

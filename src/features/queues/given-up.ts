@@ -1,34 +1,34 @@
-// The records of one partition that a queue gave up without a dead-letter topic. The log still has them, so their
+// The records of one partition that a queue or sink gave up without a dead-letter topic. The log still has them, so their
 // offsets are enough to list and redrive them. They are stored in pages, so that a change rewrites only its own page.
 import { type DeadLetterCause, type StoredRun, toRuns } from './lane.ts';
 import { GIVEN_UP_PER_PARTITION_MAX } from './limits.ts';
 
 const PAGE_OFFSETS = 256;
 
-export interface GivenUpRecord {
+export interface GivenUpRecord<Cause = DeadLetterCause> {
   readonly offset: number;
   readonly deliveryCount: number;
-  readonly cause: DeadLetterCause;
+  readonly cause: Cause;
 }
 
 const pageOf = (offset: number): number => Math.floor(offset / PAGE_OFFSETS);
 
-export class GivenUp {
+export class GivenUp<Cause = DeadLetterCause> {
   /** By offset, oldest first. */
-  readonly #records = new Map<number, GivenUpRecord>();
+  readonly #records = new Map<number, GivenUpRecord<Cause>>();
   /** Redriven records whose progress may not be durable yet, by page and offset. */
-  readonly #redriven = new Map<number, Map<number, GivenUpRecord>>();
+  readonly #redriven = new Map<number, Map<number, GivenUpRecord<Cause>>>();
   /** The pages that have gained or lost a record since {@link takeChanges}. */
   readonly #grown = new Set<number>();
   readonly #shrunk = new Set<number>();
   readonly #onForgotten: () => void;
 
   /** @param onForgotten called for each record that is lost to a limit or to retention */
-  constructor(runs: readonly StoredRun[] = [], onForgotten = (): void => {}) {
+  constructor(runs: readonly StoredRun<Cause>[] = [], onForgotten = (): void => {}) {
     this.#onForgotten = onForgotten;
-    for (const [firstOffset, lastOffset, deliveryCount, cause = 'exhausted'] of runs)
+    for (const [firstOffset, lastOffset, deliveryCount, cause] of runs)
       for (let offset = firstOffset; offset <= lastOffset; offset++)
-        this.#records.set(offset, { offset, deliveryCount, cause });
+        this.#records.set(offset, { offset, deliveryCount, cause: cause! });
   }
 
   get size(): number {
@@ -40,11 +40,11 @@ export class GivenUp {
   }
 
   /** In ascending order. */
-  list(): GivenUpRecord[] {
+  list(): GivenUpRecord<Cause>[] {
     return [...this.#records.values()].sort((left, right) => left.offset - right.offset);
   }
 
-  add(record: GivenUpRecord): void {
+  add(record: GivenUpRecord<Cause>): void {
     this.#records.set(record.offset, record);
     this.#grown.add(pageOf(record.offset));
     if (this.size > GIVEN_UP_PER_PARTITION_MAX) this.forgetOldest();
@@ -95,7 +95,7 @@ export class GivenUp {
     return changes;
   }
 
-  toStored(page: number, keepsRedriven = false): StoredRun[] {
+  toStored(page: number, keepsRedriven = false): StoredRun<Cause>[] {
     const redriven = keepsRedriven ? this.#redriven.get(page) : undefined;
     const offsets = Array.from({ length: PAGE_OFFSETS }, (_, at) => page * PAGE_OFFSETS + at);
     return toRuns(offsets.flatMap((offset) => this.#records.get(offset) ?? redriven?.get(offset) ?? []));

@@ -30,11 +30,11 @@ export interface PendingRecord {
   declinedBy: Set<string> | undefined;
 }
 
-export type StoredRun = [
+export type StoredRun<Cause = DeadLetterCause> = [
   firstOffset: number,
   lastOffset: number,
   deliveryCount: number,
-  cause?: DeadLetterCause,
+  cause?: Cause,
 ];
 
 /** Locks are not stored, so a restored lane delivers held records again. */
@@ -189,25 +189,25 @@ export class Lane {
   }
 }
 
-export function toRuns(
-  records: Iterable<Pick<PendingRecord, 'offset' | 'deliveryCount' | 'cause'>>,
-): StoredRun[] {
-  const runs: StoredRun[] = [];
+export function toRuns<Cause>(
+  records: Iterable<Pick<PendingRecord, 'offset' | 'deliveryCount'> & { readonly cause: Cause }>,
+): StoredRun<Cause>[] {
+  const runs: StoredRun<Cause>[] = [];
   for (const { offset, deliveryCount, cause } of records)
     if (!extendLastRun(runs, offset, deliveryCount, cause)) runs.push(runOf(offset, deliveryCount, cause));
   return runs;
 }
 
-function runOf(offset: number, deliveryCount: number, cause: DeadLetterCause | undefined): StoredRun {
+function runOf<Cause>(offset: number, deliveryCount: number, cause: Cause | undefined): StoredRun<Cause> {
   return cause === undefined ? [offset, offset, deliveryCount] : [offset, offset, deliveryCount, cause];
 }
 
 /** False if the record does not continue the last run. */
-function extendLastRun(
-  runs: StoredRun[],
+function extendLastRun<Cause>(
+  runs: StoredRun<Cause>[],
   offset: number,
   deliveryCount: number,
-  cause: DeadLetterCause | undefined,
+  cause: Cause | undefined,
 ): boolean {
   const run = runs[runs.length - 1];
   if (run?.[1] !== offset - 1 || run[2] !== deliveryCount || run[3] !== cause) return false;

@@ -61,17 +61,28 @@ export class StateWriter {
     const changed = WRITE_ORDER.flatMap((next) => unordered.filter(([, { stage }]) => stage === next));
     this.#changed.clear();
     const records = changed.map(([, { encode }]) => encode());
-    for (let start = 0, end = 0; start < records.length; start = end) {
-      for (let bytes = 0; end < records.length; end++) {
-        bytes += records[end]!.key.length + (records[end]!.value?.length ?? 0);
-        if (bytes > BATCH_BYTES_MAX && end > start) break;
+    let start = 0;
+    for (const batch of inBatches(records, BATCH_BYTES_MAX)) {
+      this.failure = (await this.#write(batch))?.message;
+      if (this.failure === undefined) {
+        start += batch.length;
+        continue;
       }
-      this.failure = (await this.#write(records.slice(start, end)))?.message;
-      if (this.failure === undefined) continue;
       for (const [key, change] of changed.slice(start))
         if (!this.#changed.has(key)) this.#changed.set(key, change);
       return false;
     }
     return true;
+  }
+}
+
+/** A record above the limit gets a batch of its own. */
+export function* inBatches(records: readonly StateRecord[], bytesMax: number): Generator<StateRecord[]> {
+  for (let start = 0, end = 0; start < records.length; start = end) {
+    for (let bytes = 0; end < records.length; end++) {
+      bytes += records[end]!.key.length + (records[end]!.value?.length ?? 0);
+      if (bytes > bytesMax && end > start) break;
+    }
+    yield records.slice(start, end);
   }
 }

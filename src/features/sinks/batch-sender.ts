@@ -108,6 +108,17 @@ export class BatchSender {
     return { kind: 'written', looped: outcome?.looped ?? 0 };
   }
 
+  /** Sends a record that was given up. Returns the error if the target rejects it again, and throws after an outage. */
+  async resend(writer: PartitionWriter, batch: SinkBatch): Promise<RecordRejected | undefined> {
+    try {
+      await this.#call(batch, writer.write.bind(writer));
+      return undefined;
+    } catch (error) {
+      if (error instanceof RecordRejected) return error;
+      throw error;
+    }
+  }
+
   async #call(
     batch: SinkBatch,
     write: (batch: SinkBatch, signal: AbortSignal) => Promise<WriteOutcome | undefined>,

@@ -2,12 +2,16 @@
 //
 // Keys are text and values are JSON:
 //   <sink>                        {"topics": [...]}, the patterns to which `from` has been applied
-//   <sink>/<topic ID>/<partition> {"offset": 7, "start": 0, "isReset": true, "restore": 100003}
+//   <sink>/<topic ID>/<partition> {"offset": 7, "start": 0, "isReset": true, "restore": 100003, "lost": 2}
+//   !<sink>/<topic ID>/<partition>/<page> [[first, last, 0 if due or else 1, reason], ...], the given-up records
 import type { Hub, Partition, StateRecord, StateTable } from '../../../protocols/port/index.ts';
+import { inBatches } from '../queues/state-writer.ts';
+import type { GivenUpRuns } from './undelivered.ts';
 
 const CURSOR_TOPIC = '__sink_cursors';
-/** Keeps a batch of the state table below 200 KB. */
-const RECORDS_PER_WRITE = 1000;
+const WRITE_BYTES_MAX = 200_000;
+/** No sink's name starts with it, so release 0.10.0 ignores these keys. */
+const PAGE_PREFIX = '!';
 
 export interface Cursor {
   /** The next offset to send. */
@@ -20,12 +24,18 @@ export interface Cursor {
   readonly restore?: number;
   /** Set while the log has grown since a start, and the target has not been reached: its cursor cannot validly be higher. */
   readonly targetMax?: number;
+  /** The records lost since the last dismissal. Negative if that included deleted offsets which the cursor has yet to pass. */
+  readonly lost?: number;
 }
 
 export type CursorChange = readonly [
   partition: Pick<Partition, 'topicId' | 'partition'>,
   cursor: Cursor | null,
+  pages?: ReadonlyMap<number, GivenUpRuns>,
 ];
+
+/** The pages of one cursor, which are kept under the prefixed key of that cursor. */
+type Pages = Map<number, GivenUpRuns>;
 
 export class CursorTable {
   readonly #hub: Hub;
@@ -43,8 +53,7 @@ export class CursorTable {
       apply(partition, key, value) {
         const entries = values.get(partition) ?? new Map<string, unknown>();
         values.set(partition, entries);
-        if (value === null) entries.delete(key.toString());
-        else entries.set(key.toString(), JSON.parse(value.toString()));
+        applyRecord(entries, key.toString(), value === null ? undefined : JSON.parse(value.toString()));
       },
       onState(partition, state) {
         if (state === 'gone') values.delete(partition);
@@ -91,6 +100,11 @@ export class CursorTable {
     return this.#entriesOf(sink)?.get(cursorKey(sink, partition)) as Cursor | undefined;
   }
 
+  /** In ascending order. */
+  givenUpOf(sink: string, partition: Partition): GivenUpRuns {
+    return [...this.#pagesOf(sink, partition).values()].flat().sort(([left], [right]) => left - right);
+  }
+
   /** The partitions that have a cursor, including those of deleted topics. */
   partitionsOf(sink: string): CursorChange[0][] {
     return [...(this.#entriesOf(sink)?.keys() ?? [])].flatMap((key) => {
@@ -101,7 +115,17 @@ export class CursorTable {
 
   /** Commits the changes in order, and then the patterns. A null cursor is deleted. Throws if a write fails. */
   async write(sink: string, changes: readonly CursorChange[], patterns?: readonly string[]): Promise<void> {
-    const records = changes.map(([partition, cursor]) => stateRecord(cursorKey(sink, partition), cursor));
+    const records = changes.flatMap(([partition, cursor, pages]) => {
+      const key = cursorKey(sink, partition);
+      const changedPages = cursor === null ? this.#pagesOf(sink, partition) : (pages ?? []);
+      // A record is remembered before the cursor passes it.
+      return [
+        ...Array.from(changedPages, ([page, runs]) =>
+          stateRecord(`${PAGE_PREFIX}${key}/${page}`, cursor === null || runs.length === 0 ? null : runs),
+        ),
+        stateRecord(key, cursor),
+      ];
+    });
     if (patterns !== undefined) records.push(stateRecord(sink, { topics: patterns }));
     await this.#write(sink, records);
   }
@@ -118,8 +142,7 @@ export class CursorTable {
 
   async #write(sink: string, records: readonly StateRecord[]): Promise<void> {
     const epoch = this.epochOf(sink);
-    for (let start = 0; start < records.length; start += RECORDS_PER_WRITE) {
-      const batch = records.slice(start, start + RECORDS_PER_WRITE);
+    for (const batch of inBatches(records, WRITE_BYTES_MAX)) {
       const rejection =
         epoch === this.epochOf(sink)
           ? await this.#table.write(this.#table.partitionOf(sink), batch)
@@ -128,9 +151,31 @@ export class CursorTable {
     }
   }
 
+  #pagesOf(sink: string, partition: CursorChange[0]): Pages {
+    return (
+      (this.#entriesOf(sink)?.get(PAGE_PREFIX + cursorKey(sink, partition)) as Pages | undefined) ?? new Map()
+    );
+  }
+
   #entriesOf(sink: string): ReadonlyMap<string, unknown> | undefined {
     return this.#values.get(this.#table.partitionOf(sink));
   }
+}
+
+function applyRecord(entries: Map<string, unknown>, key: string, value: unknown): void {
+  if (!key.startsWith(PAGE_PREFIX)) {
+    setOrDelete(entries, key, value);
+    return;
+  }
+  const at = key.lastIndexOf('/');
+  const pages = (entries.get(key.slice(0, at)) as Pages | undefined) ?? new Map();
+  setOrDelete(pages, Number(key.slice(at + 1)), value);
+  setOrDelete(entries, key.slice(0, at), pages.size > 0 ? pages : undefined);
+}
+
+function setOrDelete<Key>(map: Map<Key, unknown>, key: Key, value: unknown): void {
+  if (value === undefined) map.delete(key);
+  else map.set(key, value);
 }
 
 function cursorKey(sink: string, { topicId, partition }: CursorChange[0]): string {

@@ -2,6 +2,7 @@
 // log again for each, so an outage of any length takes no memory.
 
 import type { Hub, Partition, SinkHold, SinkOptions } from '../../../protocols/port/index.ts';
+import { countOffsets } from '../../../protocols/records/lag.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Attempts } from './attempts.ts';
@@ -14,6 +15,7 @@ import { errorText } from './error-text.ts';
 import type { PendingRecords } from './pending-records.ts';
 import { type RecordReader, unreadable } from './record-reader.ts';
 import type { SinkStatus } from './sink-status.ts';
+import { type GivenUpRuns, Undelivered } from './undelivered.ts';
 import {
   DestinationMissing,
   type PartitionWriter,
@@ -38,6 +40,8 @@ export interface CopierContext {
   confirmOwner(): Promise<void>;
   destinationOf(partition: Partition): Destination;
   deadLetterTopicOf(partition: Partition): string | undefined;
+  /** Whether the sink remembers as many given-up records as it may. */
+  isAtGivenUpLimit(): boolean;
   /** Schedules the partition's cursor to be stored in the hub. */
   onMoved(copier: PartitionCopier): void;
   /** Stores the scheduled cursors now. */
@@ -54,6 +58,7 @@ const CREATION_MS = 2000;
 
 export class PartitionCopier {
   readonly partition: Partition;
+  readonly undelivered: Undelivered;
   readonly #context: CopierContext;
   readonly #destination: Destination;
   readonly #sender: BatchSender;
@@ -83,9 +88,10 @@ export class PartitionCopier {
   #failingSinceMs = 0;
   #wake: (() => void) | undefined;
 
-  constructor(context: CopierContext, partition: Partition, cursor: Cursor) {
+  constructor(context: CopierContext, partition: Partition, cursor: Cursor, givenUp: GivenUpRuns) {
     this.#context = context;
     this.partition = partition;
+    this.undelivered = new Undelivered(givenUp, cursor.lost ?? 0);
     this.#offset = cursor.offset;
     this.#isReset = cursor.isReset === true;
     this.#restore = cursor.restore ?? 0;
@@ -115,7 +121,17 @@ export class PartitionCopier {
       ...(this.#isReset && { isReset: true }),
       ...(this.#restore > 0 && { restore: this.#restore }),
       ...(this.#storesTargetMax && { targetMax: this.#targetOffsetMax }),
+      ...(this.undelivered.lostCount !== 0 && { lost: this.undelivered.lostCount }),
     };
+  }
+
+  /** The records lost since the last dismissal. During an outage, the cursor does not pass the deleted ones. */
+  get lostCount(): number {
+    const { partition, undelivered } = this;
+    return Math.max(
+      0,
+      undelivered.lostCount + countOffsets(partition, this.#offset, partition.logStartOffset),
+    );
   }
 
   /** The cursor that the target last confirmed. Undefined if it has none, or if the partition will be reopened anyway. */
@@ -142,6 +158,24 @@ export class PartitionCopier {
     this.#wake?.();
   }
 
+  /** Makes the oldest given-up records due, and returns their number. */
+  redrive(countMax: number): number {
+    const count = this.undelivered.redrive(countMax);
+    if (count === 0) return 0;
+    this.#context.onMoved(this);
+    this.#wake?.();
+    return count;
+  }
+
+  /** Forgets the given-up and lost records, and returns their number. */
+  dismiss(): number {
+    const { lostCount } = this;
+    this.undelivered.lostCount -= lostCount;
+    const count = lostCount + this.undelivered.dismiss();
+    if (count > 0) this.#context.onMoved(this);
+    return count;
+  }
+
   /** Reads the target's cursor again. */
   reopen(): void {
     this.#writer = undefined;
@@ -151,7 +185,11 @@ export class PartitionCopier {
   /** Resolves when the sink stops or the topic is deleted. Never rejects. */
   async run(): Promise<void> {
     const { attempts, status } = this.#context;
-    const unsubscribe = this.partition.onAdvance(() => this.#keepTargetMax());
+    const unsubscribe = this.partition.onAdvance(() => {
+      this.#keepTargetMax();
+      this.#followLogStart();
+    });
+    this.#followLogStart();
     for (let failures = 0; !this.#hasEnded; ) {
       try {
         await attempts.run(() => this.#takeTurn(), this.partition.topic);
@@ -166,6 +204,10 @@ export class PartitionCopier {
     }
     unsubscribe();
     if (this.partition.deleted) status.recover(this);
+  }
+
+  #followLogStart(): void {
+    if (this.undelivered.dropBelow(this.partition.logStartOffset)) this.#context.onMoved(this);
   }
 
   #keepTargetMax(): void {
@@ -224,6 +266,7 @@ export class PartitionCopier {
   }
 
   get #hasWork(): boolean {
+    if (this.undelivered.dueCount > 0) return true;
     return this.#offset < this.partition.lastStableOffset || this.#offset > this.partition.highWatermark;
   }
 
@@ -256,8 +299,10 @@ export class PartitionCopier {
       const [fromOffset, toOffset] = [this.#offset, partition.logStartOffset];
       await this.#jumpTo(writer, toOffset);
       this.#sender.reset();
+      this.undelivered.lostCount += countOffsets(partition, fromOffset, toOffset);
       this.#context.status.lose(partition, fromOffset, toOffset);
     }
+    if (this.undelivered.dueCount > 0) await this.#resend(writer);
     this.#seenEndOffset = partition.lastStableOffset;
     const pending = await this.#read(this.#offset);
     if (pending !== undefined) await this.#send(writer, pending);
@@ -286,6 +331,7 @@ export class PartitionCopier {
       this.#warnOfLostTail(storedOffset);
       await this.#jumpTo(writer, this.#offset);
     } else this.#moveTo(writer, storedOffset);
+    if (this.undelivered.dropFrom(this.#offset)) context.onMoved(this);
     if (
       this.#isReset ||
       this.#storesTargetMax ||
@@ -376,12 +422,52 @@ export class PartitionCopier {
     }
   }
 
+  /** Sends the records that are due again, one at a time. */
+  async #resend(writer: PartitionWriter): Promise<void> {
+    const { hub, options, reader, status } = this.#context;
+    const { partition, undelivered } = this;
+    const turnEndMs = hub.clock.monotonic() + TURN_MS;
+    while (this.#mayContinue && hub.clock.monotonic() < turnEndMs) {
+      const offset = undelivered.nextDue;
+      if (offset === undefined) return;
+      if (this.#context.writer.replacesRows) return this.#jumpTo(writer, offset);
+      const pending = await reader.read(partition, offset, 1);
+      if (pending === undefined && offset >= partition.logStartOffset)
+        throw unreadable(partition, `offset ${offset} is not available yet`);
+      const [record] = (await pending?.peek(1, 0))?.records ?? [];
+      // Compaction has removed the record, or the sink's filters exclude it.
+      if (record?.offset !== offset) undelivered.finish(offset, 'lost');
+      else {
+        const error = await this.#sender.resend(writer, { records: [record], nextOffset: this.#offset });
+        if (error === undefined) {
+          status.counters.written++;
+          undelivered.finish(offset, 'delivered');
+          this.#moveTo(writer, this.#offset);
+        } else {
+          undelivered.add(offset, error.summary);
+          status.showRejection(partition, offset, errorText(error, options.target));
+        }
+      }
+      await this.#storeUndelivered(writer);
+    }
+  }
+
+  /** The cursor in a target does not show which records were given up, so the hub must not fall behind it. */
+  async #storeUndelivered(writer: PartitionWriter): Promise<void> {
+    this.#context.onMoved(this);
+    await (writer.cursor === undefined ? nextSlice('sinks') : this.#context.storeCursors());
+  }
+
   async #giveUp(writer: PartitionWriter, record: SinkRecord, error: RecordRejected): Promise<void> {
     const { hub, options, status } = this.#context;
     const reason = errorText(error, options.target);
     const topic = this.#context.deadLetterTopicOf(this.partition);
     if (topic !== undefined)
       await writeDeadLetter(hub, topic, { sink: options.name, source: this.partition, record, reason });
+    else {
+      this.undelivered.add(record.offset, error.summary, this.#context.isAtGivenUpLimit());
+      await this.#storeUndelivered(writer);
+    }
     await this.#jumpTo(writer, record.offset + 1);
     this.#sender.suspects.remove();
     status.reject(this.partition, record.offset, { reason, summary: error.summary }, topic);
@@ -399,6 +485,7 @@ export class PartitionCopier {
     this.#targetOffset = writer.cursor && offset;
     this.#isStored = true;
     this.#cursorWriteDueMs = this.#context.hub.clock.monotonic() + CURSOR_ONLY_WRITE_MS;
+    if (this.undelivered.dropFrom(offset)) this.#context.onMoved(this);
     if (offset === this.#offset) return;
     if (offset < this.#offset) this.#sender.reset();
     this.#offset = offset;

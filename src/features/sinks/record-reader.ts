@@ -41,9 +41,13 @@ export class RecordReader {
   }
 
   /** Returns undefined if the log has nothing at the offset now. Throws if the partition cannot be read. */
-  async read(partition: Partition, offset: number): Promise<PendingRecords | undefined> {
+  async read(
+    partition: Partition,
+    offset: number,
+    maxBytes = this.#options.batchBytesMax,
+  ): Promise<PendingRecords | undefined> {
     const decoding = await this.#decodingOf(partition);
-    const range = await partition.read({ offset, maxBytes: this.#options.batchBytesMax, upTo: 'lastStable' });
+    const range = await partition.read({ offset, maxBytes, upTo: 'lastStable' });
     if (range.refused !== undefined) {
       if (range.refused === 'offset-out-of-range' && offset < partition.logStartOffset) return undefined;
       throw unreadable(partition, range.message);

@@ -3,12 +3,14 @@
 import type {
   Hub,
   Partition,
+  SinkGivenUpRecord,
   SinkHold,
   SinkOptions,
   SinkPosition,
   Timer,
 } from '../../../protocols/port/index.ts';
 import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
+import { sum } from '../../../storage/base/sum.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { Attempts } from './attempts.ts';
 import { Cancellation } from './cancellation.ts';
@@ -41,6 +43,7 @@ interface RunningSinkParts {
 const CURSOR_STORE_MS = 500;
 /** Time for the writes in progress to finish when the sink stops. An aborted write is repeated by the next run. */
 const STOP_GRACE_MS = 1000;
+const GIVEN_UP_RECORDS_MAX = 200_000;
 const NOT_OWNER = 'This node cannot confirm that it still owns the sink.';
 
 export class RunningSink {
@@ -129,6 +132,34 @@ export class RunningSink {
     for (const partition of partitions) this.#copiers.get(partition)?.copier.release();
   }
 
+  undelivered(): { readonly givenUp: number; readonly due: number; readonly lost: number } {
+    const copiers = [...this.#copiers.values()].map(({ copier }) => copier);
+    const due = sum(copiers, ({ undelivered }) => undelivered.dueCount);
+    const givenUp = sum(copiers, ({ undelivered }) => undelivered.size) - due;
+    return { givenUp, due, lost: sum(copiers, ({ lostCount }) => lostCount) };
+  }
+
+  givenUp(partition: Partition): SinkGivenUpRecord[] {
+    const records = this.#copiers.get(partition)?.copier.undelivered.list() ?? [];
+    return records.map(({ offset, cause }) => ({ offset, reason: cause }));
+  }
+
+  /** Resolves when the change is durable. Throws if it cannot be stored now. */
+  async redrive(partitions: readonly Partition[], countMax: number): Promise<number> {
+    let count = 0;
+    for (const partition of partitions)
+      count += this.#copiers.get(partition)?.copier.redrive(countMax - count) ?? 0;
+    await this.#storing.run();
+    return count;
+  }
+
+  /** Resolves and throws like {@link redrive}. */
+  async dismiss(partitions: readonly Partition[]): Promise<number> {
+    const count = sum(partitions, (partition) => this.#copiers.get(partition)?.copier.dismiss() ?? 0);
+    await this.#storing.run();
+    return count;
+  }
+
   async #startWithRetries(onFailure: () => void): Promise<void> {
     const { hub, options, table, status, services } = this.#parts;
     for (let failures = 1; !this.#stopping.isCancelled; failures++) {
@@ -172,6 +203,8 @@ export class RunningSink {
       // A dead letter is never dead-lettered again, so sinks that copy each other's cannot form a loop.
       deadLetterTopicOf: ({ topic }) =>
         this.#parts.isDeadLetterTopic(topic) ? undefined : options.deadLetterTopic,
+      isAtGivenUpLimit: () =>
+        sum([...this.#copiers.values()], ({ copier }) => copier.undelivered.size) >= GIVEN_UP_RECORDS_MAX,
       onMoved: (copier) => this.#scheduleStore(copier),
       storeCursors: () => this.#storing.run(),
     };
@@ -191,7 +224,12 @@ export class RunningSink {
     for (const partition of partitions) {
       if (this.#copiers.has(partition)) continue;
       const cursor = this.#parts.table.cursorOf(this.options.name, partition) ?? { offset: 0, start: 0 };
-      const copier = new PartitionCopier(context, partition, cursor);
+      const copier = new PartitionCopier(
+        context,
+        partition,
+        cursor,
+        this.#parts.table.givenUpOf(this.options.name, partition),
+      );
       const done = copier.run().then(() => {
         if (!partition.deleted) return;
         this.#copiers.delete(partition);
@@ -233,15 +271,23 @@ export class RunningSink {
     const copiers = [...this.#moved];
     this.#moved.clear();
     if (copiers.length === 0) return;
+    const pages = copiers.map(({ undelivered }) => undelivered.takeChanges());
     try {
       // After a change of owner, these cursors could overwrite newer ones.
       if (!this.isOwner) throw new Error('The cursors cannot be stored: the sink has changed its owner');
       await this.#parts.table.write(
         this.options.name,
-        copiers.map(({ partition, cursor }) => [partition, partition.deleted ? null : cursor]),
+        copiers.map(({ partition, cursor }, at) => [
+          partition,
+          partition.deleted ? null : cursor,
+          pages[at]!,
+        ]),
       );
     } catch (error) {
-      for (const copier of copiers) this.#scheduleStore(copier);
+      for (const [at, copier] of copiers.entries()) {
+        copier.undelivered.restoreChanges(pages[at]!);
+        this.#scheduleStore(copier);
+      }
       throw error;
     }
   }

@@ -5,8 +5,7 @@ import { countOffsets } from '../../../protocols/records/lag.ts';
 
 export class SinkStatus {
   readonly counters = { written: 0, deadLettered: 0, skipped: 0, lost: 0, looped: 0, failures: 0 };
-  /** When a record was last rejected or lost. */
-  lastDropAtMs: number | undefined;
+  lastDeadLetterAtMs: number | undefined;
   readonly #hub: Pick<Hub, 'clock' | 'log'>;
   readonly #sink: string;
   /** The current error of each failing activity, such as a partition, oldest first. */
@@ -73,8 +72,8 @@ export class SinkStatus {
   ): void {
     const position = { topic, partition, offset };
     this.counters[deadLetterTopic === undefined ? 'skipped' : 'deadLettered']++;
-    this.lastDropAtMs = this.#hub.clock.now();
-    this.#lastRejection = { ...position, reason, atMs: this.lastDropAtMs };
+    this.#lastRejection = { ...position, reason, atMs: this.#hub.clock.now() };
+    if (deadLetterTopic !== undefined) this.lastDeadLetterAtMs = this.#lastRejection.atMs;
     this.#hub.log.warn('sink-record-rejected', {
       sink: this.#sink,
       ...position,
@@ -87,7 +86,6 @@ export class SinkStatus {
     const { topic, partition } = source;
     const count = countOffsets(source, fromOffset, toOffset);
     if (count === 0) return;
-    this.lastDropAtMs = this.#hub.clock.now();
     this.counters.lost += count;
     this.#hub.log.warn('sink-records-lost', { sink: this.#sink, topic, partition, fromOffset, toOffset });
   }

@@ -6,6 +6,7 @@ import type {
   MetricSink,
   Partition,
   SinkAdmin,
+  SinkGivenUpRecord,
   SinkHold,
   SinkOptions,
   SinkPosition,
@@ -25,6 +26,7 @@ import { testTarget } from './target-test.ts';
 
 const IS_DECLARED_METHOD = 'sinks/is-declared';
 const PEER_TIMEOUT_MS = 1000;
+const NOT_RUNNING = 'The sink is not running on this node.';
 const OPEN_RETRY_MS = 500;
 const TEST_TIMEOUT_MAX_MS = 10_000;
 
@@ -89,6 +91,7 @@ export class Sinks implements SinkAdmin {
       const { name, target, topics } = options;
       const { view } = status;
       const positions = this.positions(name);
+      const { givenUp, due, lost } = this.undelivered(name);
       const isWaiting = view.state === 'waiting';
       return {
         name,
@@ -97,10 +100,14 @@ export class Sinks implements SinkAdmin {
         topics: [...topics],
         nodeId: isWaiting ? null : this.#hub.cluster.nodeId,
         ...view,
+        // The counters start at 0 on each node, but the stored records are still undelivered.
+        skipped: Math.max(view.skipped, givenUp),
+        lost: Math.max(view.lost, lost),
+        givenUp,
         error: isWaiting ? this.#waitingReason(name) : view.error,
         partitions: (positions ?? sourcePartitions(this.#hub, options)).length,
         held: this.holds(name).reduce((held, { records }) => held + records, 0),
-        lag: positions?.reduce((lag, position) => lag + lagOf(position), 0) ?? null,
+        lag: positions?.reduce((lag, position) => lag + lagOf(position), due) ?? null,
       };
     });
   }
@@ -123,8 +130,8 @@ export class Sinks implements SinkAdmin {
     return result.failed === undefined ? result.reply : result.failed !== 'unknown-method';
   }
 
-  lastDropAtMs(name: string): number | undefined {
-    return this.#configured.get(name)?.status.lastDropAtMs;
+  lastDeadLetterAtMs(name: string): number | undefined {
+    return this.#configured.get(name)?.status.lastDeadLetterAtMs;
   }
 
   positions(name: string): readonly SinkPosition[] | undefined {
@@ -137,6 +144,29 @@ export class Sinks implements SinkAdmin {
 
   release(name: string, partitions: readonly Partition[]): void {
     this.#running.get(name)?.release(partitions);
+  }
+
+  undelivered(name: string): ReturnType<RunningSink['undelivered']> {
+    return this.#running.get(name)?.undelivered() ?? { givenUp: 0, due: 0, lost: 0 };
+  }
+
+  givenUp(name: string, partition: Partition): readonly SinkGivenUpRecord[] {
+    return this.#running.get(name)?.givenUp(partition) ?? [];
+  }
+
+  redrive(name: string, partitions: readonly Partition[], countMax: number): Promise<number | string> {
+    return this.#change(name, (sink) => sink.redrive(partitions, countMax));
+  }
+
+  dismiss(name: string, partitions: readonly Partition[]): Promise<number | string> {
+    return this.#change(name, (sink) => sink.dismiss(partitions));
+  }
+
+  #change(name: string, change: (sink: RunningSink) => Promise<number>): Promise<number | string> {
+    return this.#changes.run(name, async () => {
+      const sink = this.#running.get(name);
+      return sink?.isOwner ? change(sink).catch((error: Error) => error.message) : NOT_RUNNING;
+    });
   }
 
   async test(name: string, mayRead: (topic: string) => boolean = () => false): ReturnType<SinkAdmin['test']> {
@@ -165,7 +195,7 @@ export class Sinks implements SinkAdmin {
 
   reset(name: string, positions: readonly SinkPosition[]): Promise<string | undefined> {
     return this.#changes.run(name, async () => {
-      if (!this.#running.get(name)?.isOwner) return 'The sink is not running on this node.';
+      if (!this.#running.get(name)?.isOwner) return NOT_RUNNING;
       await this.#stop(name);
       try {
         await this.#table!.write(
@@ -200,12 +230,14 @@ export class Sinks implements SinkAdmin {
       metrics.add('sink_up', Number(view.state === 'running'), { sink });
       metrics.add('sink_lag', view.lag ?? 0, { sink });
       metrics.add('sink_held_records', view.held, { sink });
+      metrics.add('sink_given_up_records', view.givenUp ?? 0, { sink });
       metrics.add('sink_failures_total', view.failures, { sink });
+      const { counters } = this.#configured.get(sink)!.status;
       const results = {
         written: view.written,
         dead_lettered: view.deadLettered,
-        skipped: view.skipped,
-        lost: view.lost,
+        skipped: counters.skipped,
+        lost: counters.lost,
         looped: view.looped,
       };
       for (const [result, count] of Object.entries(results))
@@ -214,8 +246,13 @@ export class Sinks implements SinkAdmin {
   }
 
   #resetCursor(name: string, partition: Partition, offset: number): Cursor {
-    const start = this.#table!.cursorOf(name, partition)?.start;
-    return { offset, ...(start !== undefined && { start: Math.min(start, offset) }), isReset: true };
+    const { start, lost = 0 } = this.#table!.cursorOf(name, partition) ?? {};
+    return {
+      offset,
+      ...(start !== undefined && { start: Math.min(start, offset) }),
+      ...(lost > 0 && { lost }),
+      isReset: true,
+    };
   }
 
   #waitingReason(name: string): string {

@@ -84,6 +84,8 @@ export interface SinkWriter {
   readonly usesMqttTopic?: boolean;
   /** Each topic has a destination of its own, so the target's answers for one say nothing about another. */
   readonly separatesTopics?: boolean;
+  /** A record replaces earlier ones, so one that is sent again must be followed by all later ones. */
+  readonly replacesRows?: boolean;
   /** Present if the target stores the cursors. */
   readonly cursors?: TargetCursors;
   /**

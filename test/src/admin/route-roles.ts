@@ -8,10 +8,10 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
     getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
     listQueues getQueue getQueueSettings listQueueGivenUp listMqttDevices getMqttDevice listMqttDeviceMessages
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview listProblems getHistory
-    listPartitionReplicas getScrub getBackups getClock listVolumes getTopicVolumes listConsumers getConsumer listMqttTopics listSinks
+    listPartitionReplicas getScrub getBackups getClock listVolumes getTopicVolumes listConsumers getConsumer listMqttTopics listSinks listSinkGivenUp
     getDelayQueue listDelayedMessages`,
   operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
-    deleteQueue alterQueueSettings redriveQueue dismissQueueGivenUp
+    deleteQueue alterQueueSettings redriveQueue dismissQueueGivenUp redriveSink dismissSinkGivenUp
     deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession cancelMqttDeviceMessages clearRetainedMessages testSink resetMqttBridge resetSink releaseSink deleteSink cancelDelayedMessage`,
   admin: `createBackup createRestorePoint acceptClock checkConfig reloadConfig listUsers createUser getUser alterUser deleteUser listTokens createToken
     deleteToken listAccessRules addAccessRules deleteAccessRule testAccess listQuotas setQuota deleteQuota

@@ -39,6 +39,7 @@ const DUPLICATE_ROW = /^23(?:505|P01)$/;
 
 export class PostgresWriter implements SinkWriter {
   readonly usesKeyFields: boolean;
+  readonly replacesRows: boolean;
   readonly usesMqttTopic = true;
   readonly cursors: TargetCursors = {
     read: (signal) =>
@@ -52,6 +53,7 @@ export class PostgresWriter implements SinkWriter {
   constructor(context: WriterContext, target: PostgresTarget) {
     this.#context = context;
     this.#target = target;
+    this.replacesRows = target.upsert.length > 0;
     this.usesKeyFields = target.columns.some(({ from }) => from.part === 'key' && from.path.length > 0);
     const onChange = (): void => {
       this.#cached = undefined;

@@ -26,6 +26,18 @@ export const sinksArea: Area = {
         rejected(`${PATH}/hook/cursors`, 409, 'declared'),
       ],
     },
+    [`GET ${PATH}/{sink}/given-up`]: {
+      valid: [`${PATH}/hook/given-up`],
+      invalid: [rejected(`${PATH}/none/given-up`, 404, 'not_found', 'sink')],
+    },
+    [`DELETE ${PATH}/{sink}/given-up`]: {
+      valid: [`${PATH}/hook/given-up`],
+      invalid: [rejected(`${PATH}/none/given-up`, 404, 'not_found', 'sink')],
+    },
+    [`POST ${PATH}/{sink}:redrive`]: {
+      valid: [`${PATH}/hook:redrive`, `${PATH}/hook:redrive?limit=1`],
+      invalid: [rejected(`${PATH}/none:redrive`, 404, 'not_found', 'sink')],
+    },
     [`POST ${PATH}/{sink}:test`]: {
       valid: [`${PATH}/hook:test`],
       invalid: [rejected(`${PATH}/none:test`, 404, 'not_found', 'sink')],

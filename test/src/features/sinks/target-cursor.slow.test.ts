@@ -15,7 +15,7 @@ import { LISTENER, validConfig } from '../../config/fixtures.ts';
 import { publish, sinkToml } from './sink-hub.ts';
 
 function check(records: readonly SinkRecord[]): undefined {
-  const bad = records.find(({ value }) => String(value) === 'bad');
+  const bad = records.find(({ value }) => String(value) === 'bad' && !target.isRepaired);
   if (bad !== undefined) throw new RecordRejected('bad value', bad.offset);
 }
 
@@ -24,6 +24,8 @@ class Target implements SinkWriter {
   readonly rows: string[] = [];
   offset: number | undefined;
   isDown = false;
+  isRepaired = false;
+  replacesRows = false;
   /** Replaces the next write, and may call it. */
   fault: ((commit: () => void) => void) | undefined;
 
@@ -159,4 +161,43 @@ it("skips nothing if a restored log grows past the target's cursor during an out
   await publish(node.broker.hub, 'regrown', ['b', 'c']);
   target.isDown = false;
   await untilTarget(3, ['a', 'b', 'c']);
+});
+
+it.each([
+  ['inserted', false, ['a', 'c', 'bad']],
+  ['upserted', true, ['a', 'c', 'bad', 'c']],
+])('sends a given-up record again, and keeps the newest of the %s rows', async (name, replacesRows, rows) => {
+  await start(name, ['a', 'bad', 'c'], { replacesRows });
+  await untilTarget(3, ['a', 'c']);
+  target.isRepaired = true;
+  expect(await sinks.redrive(name, node.broker.hub.topics.get(name)!.partitions, 10)).toBe(1);
+  await untilTarget(3, rows);
+  await eventually(() => expect(sinks.list()[0]).toMatchObject({ givenUp: 0, lag: 0 }));
+});
+
+it("remembers a record before the target's cursor passes it", async () => {
+  let storedEnd = 0;
+  const { hub } = node.broker;
+  const fault = (commit: () => void) => {
+    commit();
+    // The record that follows the rejected one is written now, long before the cursors are due to be stored.
+    storedEnd = hub.topics.partition('__sink_cursors', 0)!.highWatermark;
+  };
+  await start('ordered', [], { fault });
+  await eventually(() => expect(sinks.positions('ordered')).toBeDefined());
+  const before = hub.topics.partition('__sink_cursors', 0)!.highWatermark;
+  await publish(hub, 'ordered', ['bad', 'b']);
+  await untilTarget(2, ['b']);
+  expect(storedEnd).toBeGreaterThan(before);
+});
+
+it('reports deleted records while the target is down, until they are dismissed', async () => {
+  await start('deleted', ['a', 'b', 'c'], { isDown: true });
+  const { partitions } = node.broker.hub.topics.get('deleted')!;
+  await partitions[0]!.deleteRecords(2);
+  expect(sinks.undelivered('deleted')).toMatchObject({ lost: 2 });
+  expect(await sinks.dismiss('deleted', partitions)).toBe(2);
+  target.isDown = false;
+  await untilTarget(3, ['c']);
+  expect(sinks.undelivered('deleted')).toMatchObject({ lost: 0 });
 });
