@@ -46,6 +46,7 @@ const PROTOCOL_IMPORTS = [
 const SHARED_WITH_DASHBOARD = [
   'src/admin/commands/command-id.ts',
   'src/admin/csv.ts',
+  'src/admin/forwarder-states.ts',
   'src/admin/record-csv.ts',
   'src/admin/series/csv.ts',
   'src/config/units.ts',

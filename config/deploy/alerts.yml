@@ -143,7 +143,7 @@ groups:
           summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} may lack retained messages of its remote broker"
           description: "Run polylog bridges list for the reason."
       - alert: PolylogSinkDown
-        expr: max by (job, sink) (polylog_sink_up) == 0
+        expr: max by (job, sink) (polylog_sink_up) == 0 unless on (job, sink) polylog_sink_paused == 1
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -13,6 +13,10 @@ export const FEATURE_LEVEL_MIN = 9;
 export const FEATURE_LEVELS = {
   /** The fields `lost` of a queue and `givenUp` of a sink. An older node refuses a view that has them. */
   'lasting-losses': 10,
+  /** An older node would run a paused sink. */
+  'sink-pause': 10,
+  /** An older node refuses these fields of queues and sinks, and would dismiss all records instead of the named ones. */
+  'failure-details': 10,
   /** An older node cannot complete a QoS 2 exchange in a bridge's local session. */
   'bridge-qos-2': 10,
   /** An older node would deliver a command that `mqtt.keep_commands` has expired. */

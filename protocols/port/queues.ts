@@ -187,11 +187,15 @@ export interface QueueSummary {
   readonly givenUp: number;
   /** Records lost to retention or a limit since the last dismissal. Absent until the cluster is upgraded. */
   readonly lost?: number;
+  /** Dead letters that were neither redriven nor dismissed. Absent like `lost`. */
+  readonly deadLetters?: number;
   readonly oldestTimestampMs: number | null;
   readonly kafkaMembers: number;
   readonly mqttMembers: number;
   readonly deadLetterTopic: string | null;
   readonly counts: Readonly<QueueCounts>;
+  /** Absent like `lost`. */
+  readonly countsSinceMs?: number;
   /** Why the queue cannot make progress, if so. */
   readonly problem: string | null;
 }
@@ -202,6 +206,34 @@ export interface QueueView extends QueueSummary {
   readonly partitions: readonly QueuePartitionView[];
   /** The answer to a {@link GivenUpQuery}. */
   readonly givenUpRecords?: readonly GivenUpView[];
+  /** Present if failures were requested. */
+  readonly failedRecords?: readonly FailedRecord[];
+  readonly deadLetterRange?: DeadLetterRange | undefined;
+}
+
+export interface RecordPosition {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+export interface FailedRecord extends RecordPosition {
+  /** The attempts that have failed. */
+  readonly attempts: number;
+  readonly state: 'waiting' | 'in-flight' | 'dead-letter-pending' | 'dead-lettered';
+}
+
+/** A queue's waiting dead letters below an offset in each partition. */
+export interface DeadLetterRange {
+  readonly topic: string;
+  readonly endOffsets: number[];
+}
+
+export interface QueueDismissal {
+  /** Given-up records. */
+  readonly records: readonly RecordPosition[];
+  readonly lost: number;
+  readonly deadLetters?: DeadLetterRange | undefined;
 }
 
 export interface GivenUpQuery {
@@ -250,7 +282,7 @@ type Done = Record<never, never>;
 export interface QueueOperations {
   heartbeat: [QueueHeartbeat, QueueMembership];
   exists: [Done, Done];
-  describe: [{ readonly givenUp?: GivenUpQuery }, QueueView];
+  describe: [{ readonly givenUp?: GivenUpQuery; readonly failures?: true }, QueueView];
   /** Settings can be stored before the queue exists. */
   settings: [Done, { readonly settings: readonly QueueSetting[] }];
   configure: [QueueConfigChange, Done];
@@ -267,8 +299,8 @@ export interface QueueOperations {
   delete: [{ readonly keepsSettings: boolean }, Done];
   /** Makes given-up records and those of dead letters pending again, in this queue only, and each of them once. */
   redrive: [{ readonly countMax: number }, Redriven];
-  /** Forgets the given-up and lost records. */
-  dismiss: [Done, { readonly count: number }];
+  /** Forgets the given-up and lost records, or only what is named. */
+  dismiss: [{ readonly only?: QueueDismissal }, { readonly count: number }];
 }
 
 /** Interprets queue filters. Implemented by the MQTT front end. */

@@ -1,5 +1,6 @@
 // Sinks, which copy committed records to other systems. src/config/sinks.ts describes each setting.
 import type { Partition } from './partition.ts';
+import type { RecordPosition } from './queues.ts';
 
 export interface SinkOptions {
   readonly name: string;
@@ -112,7 +113,7 @@ export interface SinkView {
   readonly topics: string[];
   /** Null unless this node runs the sink. */
   readonly nodeId: number | null;
-  readonly state: 'waiting' | 'starting' | 'running' | 'retrying';
+  readonly state: 'waiting' | 'starting' | 'running' | 'retrying' | 'paused';
   readonly sinceMs: number;
   readonly error: string | null;
   readonly partitions: number;
@@ -124,6 +125,9 @@ export interface SinkView {
   readonly looped: number;
   readonly held: number;
   readonly givenUp?: number | undefined;
+  readonly undismissed?: SinkLosses | undefined;
+  readonly unmatchedTopics?: string[] | undefined;
+  readonly countsSinceMs?: number | undefined;
   readonly failures: number;
   readonly lastError: { readonly message: string; readonly atMs: number } | null;
   readonly lastRejection: SinkRejection | null;
@@ -138,6 +142,17 @@ export interface SinkPosition {
 /** Rejected records, from `offset` on, that wait for the target to accept another record. */
 export interface SinkHold extends SinkPosition {
   readonly records: number;
+}
+
+/** Counts that are stored until they are dismissed. */
+export interface SinkLosses {
+  readonly lost: number;
+  readonly deadLetters: number;
+}
+
+/** The given-up records to forget, and the amounts to subtract from the counts. */
+export interface SinkDismissal extends SinkLosses {
+  readonly records: readonly RecordPosition[];
 }
 
 export interface SinkGivenUpRecord {
@@ -168,8 +183,6 @@ export interface SinkAdmin {
   ownerOf(name: string): number;
   /** False if this node is the owner, there is none, or the owner lacks the sink's declaration. */
   mayRunElsewhere(name: string): Promise<boolean>;
-  /** When this node last wrote one of the sink's records to its dead-letter topic. */
-  lastDeadLetterAtMs(name: string): number | undefined;
   /**
    * Checks the target from this node, without changing it. Undefined for an unknown sink.
    * @param mayRead selects the topics whose records may be tried and shown; by default none
@@ -179,14 +192,14 @@ export interface SinkAdmin {
   holds(name: string): readonly SinkHold[];
   /** Treats the held records of these partitions as being at fault, unless the target accepts them at the next attempt. */
   release(name: string, partitions: readonly Partition[]): void;
-  /** The records that can be sent again, and those lost since the last dismissal. 0 unless this node runs the sink. */
-  undelivered(name: string): { readonly givenUp: number; readonly lost: number };
   /** The rejected records that were given up without a dead-letter topic, in ascending order. */
   givenUp(name: string, partition: Partition): readonly SinkGivenUpRecord[];
   /** Durably queues given-up records to be sent again. Returns their number, or the reason if it failed. */
   redrive(name: string, partitions: readonly Partition[], countMax: number): Promise<number | string>;
-  /** Durably forgets the given-up and lost records. Returns like {@link redrive}. */
-  dismiss(name: string, partitions: readonly Partition[]): Promise<number | string>;
+  /** Durably forgets undelivered records, by default all. Returns like {@link redrive}. */
+  dismiss(name: string, partitions: readonly Partition[], only?: SinkDismissal): Promise<number | string>;
+  /** Durably pauses or resumes the sink. After a pause, no write is in progress. Returns the reason if it failed. */
+  setPaused(name: string, isPaused: boolean): Promise<string | undefined>;
   /** Undefined unless this node runs the sink. */
   positions(name: string): readonly SinkPosition[] | undefined;
   /**

@@ -218,6 +218,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'sink-cursor-beyond-end':
       "A sink's cursor was beyond the end of its partition, as after a restore, and was moved back.",
     'sink-failed': 'A sink could not start, read, write or store its cursors. It retries with backoff.',
+    'sink-paused': 'A sink is paused. It sends nothing until `polylog sinks resume`.',
     'sink-record-rejected':
       "A sink's target rejected a record permanently. It was written to the dead-letter topic, or remembered for `polylog sinks redrive`.",
     'backlog-given-up':

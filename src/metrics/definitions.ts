@@ -180,6 +180,7 @@ export const METRICS = {
   schema_registry_errors_total: counter('Schema registry requests that got an error', 'reason'),
 
   sink_up: gauge('1 if this node runs the sink and its last attempts succeeded', 'sink'),
+  sink_paused: gauge('1 if this node owns the sink and it is paused', 'sink'),
   sink_lag: gauge('Offsets that the sink has yet to read; 0 on nodes that do not run it', 'sink'),
   sink_records_total: counter(
     'Records that were written, dead-lettered, skipped, lost or omitted as a loop',

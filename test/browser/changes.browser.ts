@@ -146,7 +146,7 @@ it('shows the state of a queue and sends its dead letters and given-up records b
     2,
     session(3, [{ firstOffset: 0, lastOffset: 0, acknowledgeTypes: [3] }]),
   );
-  await ui.sees('jobs 0 0 1 rejected');
+  await ui.sees('jobs/0 offset 0 1 rejected');
   await ui.click('Send given-up records back');
   await ui.confirm('Send given-up records back');
   await expect.poll(() => site.api('queues/g')).toMatchObject({ backlog: 1, givenUp: 0 });

@@ -13,9 +13,10 @@ afterAll(() => endpoint.close());
 
 it("shows an outage and a target's text, and tests and resets the sink", async () => {
   endpoint.answer = () => 503;
+  await ui.open('sinks');
+  await ui.sees('topic missing No topic matches orders.');
   await site.api('topics', { topic: 'orders' });
   await site.api('topics/orders/records', { value: 'first' });
-  await ui.open('sinks');
   await ui.sees('The server answered 503 Service Unavailable.');
   endpoint.answer = ({ method }) => (method === 'HEAD' ? 200 : { status: 422, body: HTML });
   await ui.sees(`orders/0 offset 0: 422 Unprocessable Entity: ${HTML}`);
@@ -27,8 +28,9 @@ it("shows an outage and a target's text, and tests and resets the sink", async (
   await ui.click('Release');
   await ui.confirm('Release');
   await ui.sees('1 skipped');
+  await ui.sees('incomplete');
 
-  await ui.click('Given up');
+  await ui.click('Review');
   await ui.sees('orders/0 offset 0');
   await ui.confirm('Cancel');
 
@@ -46,4 +48,18 @@ it("shows an outage and a target's text, and tests and resets the sink", async (
 
   await ui.page.setViewportSize({ width: 360, height: 740 });
   expect(await ui.page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(360);
+});
+
+it('pauses and resumes the sink', async () => {
+  await ui.page.setViewportSize({ width: 1280, height: 800 });
+  await ui.click('Pause');
+  await ui.confirm('Pause');
+  await site.api('topics/orders/records', { value: 'second' });
+  await ui.sees('paused');
+  await ui.click('Resume');
+  await ui.sees('Continue with 1 waiting record?');
+  expect(endpoint.values).toEqual(['first']);
+  await ui.confirm('Resume');
+  await vi.waitFor(() => expect(endpoint.values).toEqual(['first', 'second']), 15_000);
+  await ui.sees('running');
 });

@@ -20,6 +20,7 @@ const CONDITIONS: Record<string, string> = {
   'bridge-filter-refused': 'The remote broker refuses a subscription',
   'bridge-held':
     'The remote broker refuses every message, for example because a write rule is missing, or the link keeps cutting an upload',
+  'bridge-retrying': 'The remote broker refuses a message for now, or does not acknowledge it',
   'bridge-taken-over': "Another client has connected with a bridge's client ID three times in ten minutes",
   'certificate-expired': "A listener's certificate has expired",
   'certificate-expiring':
@@ -111,6 +112,8 @@ const CONDITIONS: Record<string, string> = {
   'not-ready': 'A readiness check fails',
   'partitions-offline': 'Partitions have no leader',
   'partitions-under-replicated': 'Replicas are out of sync',
+  'queue-dead-letters':
+    'A queue has [dead letters](../guides/queues.md#dead-letters). Send them back or dismiss them',
   'queue-failing':
     'A queue cannot read its records, store its state or write dead letters, fills with records that fail or that no member can receive, or has a stalled MQTT member',
   'queue-records-given-up':
@@ -132,7 +135,9 @@ const CONDITIONS: Record<string, string> = {
   'segments-damaged': 'Segments have missing or corrupt records',
   'sink-down': 'A sink is retrying, or no node runs it',
   'sink-dropping':
-    'A sink has [given-up or lost records](../guides/sinks.md#given-up-records), or wrote a dead letter in the last 15 minutes',
+    'A sink has [given up](../guides/sinks.md#given-up-records), lost or dead-lettered records. Dismiss them',
+  'sink-paused': 'A sink is [paused](../guides/sinks.md#operating-sinks)',
+  'sink-topic-missing': "A name or prefix in a sink's `topics` selects no topic",
   'sparkplug-births-failing':
     '[Sparkplug births](../reference/schema-reference.md#sparkplug-b) could not be stored in the last minute',
   'sparkplug-births-lost': 'Sparkplug births were dropped in the last day, so some metrics may have no name',

@@ -181,6 +181,9 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
   releaseSink: SINK,
   listSinkGivenUp: SINK,
   dismissSinkGivenUp: SINK,
+  dismissSinkRecords: SINK,
   redriveSink: SINK,
+  pauseSink: SINK,
+  resumeSink: SINK,
   deleteSink: SINK,
 };

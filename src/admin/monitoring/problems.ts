@@ -49,7 +49,7 @@ const LONG_TRANSACTION_MS = 60_000;
 export const IDLE_GROUP_MS = 15_000;
 /** Fewer failures per minute are probably typing errors. */
 const FAILED_LOGINS_MIN = 3;
-/** How long a record that a sink or the delay queue has dropped is reported. */
+/** How long a record that the delay queue has dropped is reported. */
 const RECENT_DROP_MS = 15 * 60_000;
 /** A missing command is often noticed late. A change of the rules ends the problem at once. */
 const UNMATCHED_KEY_MS = 60 * 60_000;
@@ -480,7 +480,7 @@ const REPEATED_TAKEOVERS = 3;
 async function* bridges({ target: { hub, messaging } }: CheckContext): AsyncGenerator<Problem> {
   const link = pageLink('mqtt', { tab: 'bridges' });
   for (const bridge of (await messaging?.bridges.list()) ?? []) {
-    const { name, nodeId, state, error: reason, refusedFilters = [], held, takeovers = 0 } = bridge;
+    const { name, nodeId, state, error: reason, refusedFilters = [], held, retrying, takeovers = 0 } = bridge;
     if (hub.cluster.multiNode !== undefined && nodeId === undefined) continue;
     if (state !== 'connected' && reason !== undefined)
       yield error('bridge-down', `bridge "${name}" is down: ${reason}`, link);
@@ -488,6 +488,12 @@ async function* bridges({ target: { hub, messaging } }: CheckContext): AsyncGene
       yield error(
         'bridge-held',
         `bridge "${name}" holds its messages, because the remote broker accepts none: ${held.reason}`,
+        link,
+      );
+    else if (state === 'connected' && retrying !== undefined)
+      yield warning(
+        'bridge-retrying',
+        `bridge "${name}" is retrying a message that failed: ${retrying.reason}`,
         link,
       );
     if (takeovers >= REPEATED_TAKEOVERS)
@@ -503,20 +509,32 @@ async function* bridges({ target: { hub, messaging } }: CheckContext): AsyncGene
 
 async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> {
   const link = pageLink('sinks');
-  for (const { name, state, error: reason, deadLettered } of target.sinks?.list() ?? []) {
+  for (const sink of target.sinks?.list() ?? []) {
+    const { name, state, error: reason, lag, givenUp = 0, unmatchedTopics = [] } = sink;
     if (state === 'retrying' || (state === 'waiting' && !(await target.sinks!.mayRunElsewhere(name))))
       yield error('sink-down', `sink "${name}" is not copying: ${reason}`, link);
-    const { givenUp, lost } = target.sinks!.undelivered(name);
-    const deadLetterAtMs = target.sinks!.lastDeadLetterAtMs(name) ?? Number.NEGATIVE_INFINITY;
+    if (state === 'paused')
+      yield warning(
+        'sink-paused',
+        `sink "${name}" is paused, with a lag of ${lag}. To continue, run: polylog sinks resume ${name}`,
+        link,
+      );
+    if (unmatchedTopics.length > 0)
+      yield warning(
+        'sink-topic-missing',
+        `sink "${name}" finds no topic for "${unmatchedTopics[0]}"${unmatchedTopics.length > 1 ? ` and ${unmatchedTopics.length - 1} more` : ''}. Check the spelling, or create the topic`,
+        link,
+      );
+    const { lost = 0, deadLetters = 0 } = sink.undismissed ?? {};
     const counts = [
-      deadLetterAtMs >= target.hub.clock.now() - RECENT_DROP_MS && `${deadLettered} dead-lettered`,
+      deadLetters > 0 && `${deadLetters} dead-lettered`,
       givenUp > 0 && `${givenUp} rejected, which "polylog sinks redrive ${name}" sends again`,
-      lost > 0 && `${lost} lost to retention or a limit, which "polylog sinks dismiss ${name}" clears`,
+      lost > 0 && `${lost} lost to retention or a limit`,
     ].filter(Boolean);
     if (counts.length > 0)
       yield warning(
         'sink-dropping',
-        `sink "${name}" has not delivered some records: ${counts.join('; ')}`,
+        `sink "${name}" has not delivered some records: ${counts.join('; ')}. To clear this, run: polylog sinks dismiss ${name}`,
         link,
       );
   }
@@ -745,7 +763,9 @@ function* oversizedCommands({ target: { messaging } }: CheckContext): Generator<
 
 async function* queues({ target: { hub }, principal }: CheckContext): AsyncGenerator<Problem> {
   const listed = await hub.queues.list('node');
-  for (const { name, problem, givenUp, lost = 0 } of 'error' in listed ? [] : listed.queues) {
+  for (const { name, problem, givenUp, lost = 0, deadLetters = 0 } of 'error' in listed
+    ? []
+    : listed.queues) {
     if (!hub.access.allows(principal, 'describe', 'group', name)) continue;
     const link = pageLink('queues', { queue: name });
     if (problem !== null) yield error('queue-failing', `queue ${name}: ${problem}`, link);
@@ -753,6 +773,12 @@ async function* queues({ target: { hub }, principal }: CheckContext): AsyncGener
       yield warning(
         'queue-records-given-up',
         `queue ${name}: given-up records that can be sent back: ${givenUp}`,
+        link,
+      );
+    if (deadLetters > 0)
+      yield warning(
+        'queue-dead-letters',
+        `queue ${name}: dead letters of failed jobs: ${deadLetters}. Run "polylog queues redrive ${name}", or "polylog queues dismiss ${name} --dead-letters"`,
         link,
       );
     if (lost > 0)

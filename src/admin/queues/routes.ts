@@ -6,9 +6,12 @@ import { requireAccess } from '../http/access.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { encodeCursor, invalidCursorError, nameQuery, pageQuery, paginate } from '../http/paging.ts';
+import { requireFeature } from '../http/require-feature.ts';
 import { errorResponses, integerQuery } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import {
+  DISMISSAL_BYTES_MAX,
+  dismissalSchema,
   dismissedSchema,
   givenUpPage,
   queuePage,
@@ -87,8 +90,9 @@ export function queueRoutes(server: HttpServer, { hub }: AdminTarget): void {
         epoch: _epoch,
         members,
         partitions,
+        failedRecords,
         ...summary
-      } = unwrap(await hub.queues.ask('describe', queue, {}));
+      } = unwrap(await hub.queues.ask('describe', queue, { failures: true }));
       return {
         ...withWarning(summary),
         members: members.map(({ memberId, protocol, clientId, host, inFlight }) => ({
@@ -101,6 +105,9 @@ export function queueRoutes(server: HttpServer, { hub }: AdminTarget): void {
         partitions: partitions
           .filter(({ topic }) => hub.access.allows(principal, 'describe', 'topic', topic))
           .map(({ topicId: _topicId, ...partition }) => partition),
+        failedRecords: failedRecords?.filter(({ topic }) =>
+          hub.access.allows(principal, 'describe', 'topic', topic),
+        ),
       };
     },
   });
@@ -206,6 +213,24 @@ export function queueRoutes(server: HttpServer, { hub }: AdminTarget): void {
     handler: async ({ principal, params: { queue } }) => {
       requireAccess(hub.access, principal, 'delete', 'group', queue);
       return unwrap(await hub.queues.ask('dismiss', queue, {}));
+    },
+  });
+
+  server.post('/api/v1/queues/:queue/given-up::dismiss', {
+    config: { role: 'operator', errorCodes: ['conflict', 'not_found', 'not_ready'] },
+    bodyLimit: DISMISSAL_BYTES_MAX,
+    schema: {
+      operationId: 'dismissQueueRecords',
+      summary: 'Forget only the named given-up records, lost records and dead letters.',
+      tags,
+      params,
+      body: dismissalSchema,
+      response: { 200: dismissedSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { queue }, body }) => {
+      requireAccess(hub.access, principal, 'delete', 'group', queue);
+      requireFeature(hub, 'failure-details', 'dismissing single records');
+      return unwrap(await hub.queues.ask('dismiss', queue, { only: body }));
     },
   });
 

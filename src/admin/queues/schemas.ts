@@ -29,6 +29,10 @@ const summary = z
       description:
         'Unfinished or given-up records that were lost to retention or a limit, until they are dismissed. Offsets that were not examined count as records. Absent until the cluster is upgraded.',
     }),
+    deadLetters: count.optional().meta({
+      description:
+        'Dead letters that were neither sent back nor dismissed. Successive requests count a long backlog in steps. Absent until the cluster is upgraded.',
+    }),
     kafkaMembers: count,
     mqttMembers: count,
     deadLetterTopic: z.string().nullable(),
@@ -43,6 +47,9 @@ const summary = z
         forgotten: count.meta({ description: 'Given-up records that were lost to a limit or to retention.' }),
       })
       .meta({ description: 'Since the coordinator loaded the queue.' }),
+    countsSinceMs: milliseconds
+      .optional()
+      .meta({ description: 'When `counts` started. Absent until the cluster is upgraded.' }),
     problem: z.string().nullable().meta({ description: 'Why the queue cannot make progress.' }),
     warning: z.string().nullable().meta({ description: 'A likely mistake in the setup of the queue.' }),
   })
@@ -65,6 +72,25 @@ export const queueSchema = z
     partitions: z.array(
       z.strictObject({ topic: z.string(), partition: count, startOffset: count, ...progress }),
     ),
+    failedRecords: z
+      .array(
+        z.strictObject({
+          topic: z.string(),
+          partition: count,
+          offset: count,
+          attempts: count.meta({ description: 'The attempts that have failed.' }),
+          state: z.enum(['waiting', 'in-flight', 'dead-letter-pending', 'dead-lettered']),
+        }),
+      )
+      .optional()
+      .meta({
+        description:
+          'The 20 unfinished records with the most failed attempts, and those of the first 20 dead letters.',
+      }),
+    deadLetterRange: z
+      .strictObject({ topic: z.string(), endOffsets: z.array(count) })
+      .optional()
+      .meta({ description: 'For each partition, the offset up to which `deadLetters` has counted.' }),
   })
   .meta({ id: 'Queue', description: 'A work queue with its members and partitions.' });
 
@@ -84,6 +110,32 @@ export const givenUpPage = pageSchema(
   'QueueGivenUpPage',
   'A page of given-up records.',
 );
+
+/** The fields that the dismissals of queues and sinks share. */
+export const dismissal = {
+  records: z
+    .array(z.strictObject({ topic: z.string().max(249), partition: count, offset: count }))
+    .max(1000)
+    .default([])
+    .meta({ description: 'Given-up records.' }),
+  lost: count.default(0).meta({ description: 'The number of lost records.' }),
+};
+
+export const DISMISSAL_BYTES_MAX = 512 * 1024;
+
+export const dismissalSchema = z
+  .strictObject({
+    ...dismissal,
+    deadLetters: z
+      .strictObject({ topic: z.string().max(249), endOffsets: z.array(count) })
+      .optional()
+      .meta({ description: "The queue's `deadLetterRange`. Its dead letters stay in their topic." }),
+  })
+  .meta({
+    id: 'QueueDismissalRequest',
+    description: 'The records that a queue is to forget.',
+    examples: [{ records: [{ topic: 'jobs', partition: 0, offset: 7 }] }],
+  });
 
 export const dismissedSchema = z
   .strictObject({ count: count.meta({ description: 'Records that the queue has forgotten.' }) })

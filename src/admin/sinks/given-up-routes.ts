@@ -7,6 +7,7 @@ import type { HttpServer } from '../http/http-server.ts';
 import { encodeCursor, invalidCursorError, nameQuery, pageQuery, pageSchema } from '../http/paging.ts';
 import { count, errorResponses, integerQuery } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { DISMISSAL_BYTES_MAX, dismissal } from '../queues/schemas.ts';
 import { selectPositions, sinkParams } from './routes.ts';
 
 const REDRIVE_COUNT_MAX = 1_000_000;
@@ -30,6 +31,19 @@ const countSchema = z.strictObject({ count }).meta({
   id: 'SinkRecordCount',
   description: 'The number of records that were dismissed, or queued again.',
 });
+
+const dismissalSchema = z
+  .strictObject({
+    ...dismissal,
+    deadLetters: count
+      .default(0)
+      .meta({ description: 'The number of dead letters. They stay in their topic.' }),
+  })
+  .meta({
+    id: 'SinkDismissalRequest',
+    description: 'The records that a sink is to forget.',
+    examples: [{ records: [{ topic: 'plant', partition: 0, offset: 7 }] }],
+  });
 
 type Position = Pick<Partition, 'topic' | 'partition'>;
 
@@ -93,7 +107,8 @@ export function sinkGivenUpRoutes(server: HttpServer, target: AdminTarget): void
     config: { role: 'operator', errorCodes: ['not_found', 'not_ready'] },
     schema: {
       operationId: 'dismissSinkGivenUp',
-      summary: 'Forget the records that a sink gave up or lost, in the topics that the caller may read.',
+      summary:
+        'Forget the records that a sink gave up, lost or dead-lettered, in the topics that the caller may read.',
       tags,
       params: sinkParams,
       response: { 200: countSchema, ...errorResponses },
@@ -101,6 +116,24 @@ export function sinkGivenUpRoutes(server: HttpServer, target: AdminTarget): void
     handler: async ({ principal, params: { sink } }) => {
       const partitions = partitionsOf(sink, principal, 'read');
       return toCount(await target.sinks!.dismiss(sink, partitions));
+    },
+  });
+
+  server.post('/api/v1/sinks/:sink/given-up::dismiss', {
+    config: { role: 'operator', errorCodes: ['not_found', 'not_ready'] },
+    bodyLimit: DISMISSAL_BYTES_MAX,
+    schema: {
+      operationId: 'dismissSinkRecords',
+      summary: "Forget only the named ones of a sink's undelivered records.",
+      tags,
+      params: sinkParams,
+      body: dismissalSchema,
+      response: { 200: countSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { sink }, body }) => {
+      const partitions = partitionsOf(sink, principal, 'read');
+      for (const { topic } of body.records) requireAccess(hub.access, principal, 'read', 'topic', topic);
+      return toCount(await target.sinks!.dismiss(sink, partitions, body));
     },
   });
 

@@ -1,4 +1,4 @@
-// Routes that list, test, reset, release and delete sinks.
+// Routes that list, test, pause, reset, release and delete sinks.
 import * as z from 'zod';
 import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type { SinkPosition } from '../../../protocols/port/index.ts';
@@ -7,6 +7,7 @@ import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
+import { requireFeature } from '../http/require-feature.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
@@ -22,7 +23,7 @@ const sinkSchema = z
       .int()
       .nullable()
       .meta({ description: 'The node that runs the sink; null while it is waiting.' }),
-    state: z.enum(['waiting', 'starting', 'running', 'retrying']).meta({
+    state: z.enum(['waiting', 'starting', 'running', 'retrying', 'paused']).meta({
       description: '`waiting`: no node runs the sink. `retrying`: the last attempt of some partition failed.',
     }),
     sinceMs: count.meta({ description: 'When the sink entered this state.' }),
@@ -47,8 +48,15 @@ const sinkSchema = z
       description: 'Rejected records that wait for the target to accept another.',
     }),
     givenUp: count.optional().meta({
-      description: 'Skipped records that can be sent again. Absent until the cluster is upgraded.',
+      description: 'Skipped records that can be sent again.',
     }),
+    undismissed: z.strictObject({ lost: count, deadLetters: count }).optional().meta({
+      description: 'Counts that are stored, and listed as a problem, until they are dismissed.',
+    }),
+    unmatchedTopics: z.array(z.string()).optional().meta({
+      description: 'The names and prefixes in `topics` that select no topic.',
+    }),
+    countsSinceMs: count.optional().meta({ description: 'When the counters started.' }),
     failures: count.meta({ description: 'Failed attempts, which are retried.' }),
     lastError: z.strictObject({ message: z.string(), atMs: count }).nullable(),
     lastRejection: z
@@ -58,7 +66,8 @@ const sinkSchema = z
   })
   .meta({
     id: 'Sink',
-    description: "A sink. The counters are those of its node, since that node's start.",
+    description:
+      "A sink. The counters are those of its node, since that node's start. Optional fields are absent until the cluster is upgraded.",
     examples: [
       {
         name: 'warehouse',
@@ -160,6 +169,17 @@ const releaseSchema = z
     ],
   });
 
+const PAUSE_SUMMARIES = {
+  pause: 'Stop a sink from sending until it is resumed, even after a restart. Its records wait in the log.',
+  resume: 'Let a paused sink continue at its cursors.',
+};
+
+const pauseSchema = z.strictObject({ name: z.string(), isPaused: z.boolean() }).meta({
+  id: 'SinkPause',
+  description: 'Whether the sink is paused.',
+  examples: [{ name: 'warehouse', isPaused: true }],
+});
+
 export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
   const { hub } = target;
 
@@ -174,15 +194,22 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     },
     handler: ({ principal, query }) => {
       requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
-      const items = (target.sinks?.list() ?? []).map(({ givenUp, lastRejection, ...sink }) => ({
-        ...sink,
-        ...(allowsFeature(hub.cluster, 'lasting-losses') && { givenUp }),
-        // The target's reason can quote the record.
-        lastRejection:
-          lastRejection && hub.access.allows(principal, 'read', 'topic', lastRejection.topic)
-            ? lastRejection
-            : null,
-      }));
+      const items = (target.sinks?.list() ?? []).map(
+        ({ givenUp, undismissed, unmatchedTopics, countsSinceMs, lastRejection, ...sink }) => ({
+          ...sink,
+          ...(allowsFeature(hub.cluster, 'lasting-losses') && { givenUp }),
+          ...(allowsFeature(hub.cluster, 'failure-details') && {
+            undismissed,
+            unmatchedTopics,
+            countsSinceMs,
+          }),
+          // The target's reason can quote the record.
+          lastRejection:
+            lastRejection && hub.access.allows(principal, 'read', 'topic', lastRejection.topic)
+              ? lastRejection
+              : null,
+        }),
+      );
       return paginate(items, ({ name }) => name, query);
     },
   });
@@ -205,6 +232,27 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
       return { name, ...result };
     },
   });
+
+  for (const [verb, summary] of Object.entries(PAUSE_SUMMARIES))
+    server.post(`/api/v1/sinks/:sink(^.+)::${verb}`, {
+      config: { role: 'operator', errorCodes: ['not_found', 'conflict', 'not_ready'] },
+      schema: {
+        operationId: `${verb}Sink`,
+        summary,
+        tags: ['sinks'],
+        params: sinkParams,
+        response: { 200: pauseSchema, ...errorResponses },
+      },
+      handler: async ({ principal, params: { sink: name } }) => {
+        requireAccess(hub.access, principal, 'alter-configs', 'cluster', hub.cluster.clusterId);
+        if (!target.sinks?.list().some((sink) => sink.name === name)) throw unknownSink(name);
+        const isPaused = verb === 'pause';
+        if (isPaused) requireFeature(hub, 'sink-pause', 'pausing a sink');
+        const problem = await target.sinks.setPaused(name, isPaused);
+        if (problem !== undefined) throw new AdminError('not_ready', problem, { hint: 'retry' });
+        return { name, isPaused };
+      },
+    });
 
   server.post('/api/v1/sinks/:sink(^.+)::reset', {
     config: { role: 'operator', errorCodes: ['not_found', 'storage', 'not_ready'] },

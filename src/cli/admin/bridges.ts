@@ -1,11 +1,11 @@
+import { type BridgeCondition, bridgeState } from '../../admin/forwarder-states.ts';
 import { addCommandGroup, addListCommand, type CommandLine } from '../subcommands.ts';
 import { formatQueued, type QueueSize } from './clients.ts';
 import { addResetCommand } from './reset-command.ts';
 
-interface BridgeItem extends QueueSize {
+interface BridgeItem extends QueueSize, BridgeCondition {
   readonly name: string;
   readonly url: string;
-  readonly state: string;
   readonly error: string | null;
   readonly lag: number;
   readonly sent: number;
@@ -28,11 +28,11 @@ export function addBridgeCommands(cli: CommandLine): void {
     nameField: 'name',
     path: '/api/v1/mqtt/bridges',
     headings: ['BRIDGE', 'URL', 'STATE', 'QUEUED', 'SENT', 'RECEIVED', 'DROPPED', 'ERROR'],
-    toCells: ({ name, url, state, lag, sent, received, dropped, error, ...queue }) => [
+    toCells: ({ name, url, lag, sent, received, dropped, error, ...bridge }) => [
       name,
       url,
-      state,
-      formatQueued(queue) ?? `<=${lag}`,
+      bridgeState(bridge),
+      formatQueued(bridge) ?? `<=${lag}`,
       sent,
       received,
       dropped,

@@ -75,11 +75,19 @@ export function addQueueCommands(cli: CommandLine): void {
 
   addAdminCommand(queues, 'dismiss', 'forget the given-up and lost records of a queue', [
     'queues dismiss resize',
+    'queues dismiss resize --dead-letters',
   ])
     .argument('<queue>', 'queue name')
+    .option('--dead-letters', 'forget its dead letters instead; they stay in their topic')
     .action(
-      adminAction(cli, async (admin, options: AdminOptions, name: string) => {
-        const reply = await admin.request<{ count: number }>('DELETE', `${queuePath(name)}/given-up`);
+      adminAction(cli, async (admin, options: AdminOptions & { deadLetters?: true }, name: string) => {
+        const path = `${queuePath(name)}/given-up`;
+        const queue = options.deadLetters && (await admin.request<Queue>('GET', queuePath(name)));
+        const reply = await (queue
+          ? admin.request<{ count: number }>('POST', `${path}:dismiss`, {
+              body: { deadLetters: queue.deadLetterRange },
+            })
+          : admin.request<{ count: number }>('DELETE', path));
         print(io, options, reply, ({ count }) => `Records dismissed: ${count}.\n`);
       }),
     );
@@ -196,6 +204,7 @@ function formatQueue(queue: Queue, givenUp: readonly GivenUpView[], columns?: nu
   return [
     table(HEADINGS, [queueCells(queue)], columns),
     ...(queue.warning ? [`Warning: ${escapeControlCharacters(queue.warning)}\n`] : []),
+    ...(queue.countsSinceMs === undefined ? [] : [`Outcomes since ${formatTimestamp(queue.countsSinceMs)}:`]),
     table(
       [
         'WAITING',
@@ -239,6 +248,25 @@ function formatQueue(queue: Queue, givenUp: readonly GivenUpView[], columns?: nu
       ]),
       columns,
     ),
+    ...(queue.deadLetters
+      ? [`Dead letters that "polylog queues redrive" sends back: ${queue.deadLetters}.\n`]
+      : []),
+    ...(queue.failedRecords?.length
+      ? [
+          'Failed records:',
+          table(
+            ['TOPIC', 'PARTITION', 'OFFSET', 'FAILED ATTEMPTS', 'STATE'],
+            queue.failedRecords.map((each) => [
+              each.topic,
+              each.partition,
+              each.offset,
+              each.attempts,
+              each.state,
+            ]),
+            columns,
+          ),
+        ]
+      : []),
     ...(givenUp.length === 0
       ? []
       : [

@@ -4,6 +4,7 @@ import type {
   SinkTestResult,
   SinkView,
 } from '../../../protocols/port/index.ts';
+import { sinkState } from '../../admin/forwarder-states.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { collect, parsePositiveInteger } from '../arguments.ts';
@@ -36,6 +37,7 @@ const EXAMPLES = `
 Examples:
   polylog sinks list
   polylog sinks test warehouse
+  polylog sinks pause warehouse
   polylog sinks reset warehouse --to time:-1h --dry-run
   polylog sinks release warehouse
   polylog sinks redrive warehouse
@@ -45,7 +47,7 @@ const sinkPath = (sink: string): string => `/api/v1/sinks/${encodeURIComponent(s
 
 export function addSinkCommands(cli: CommandLine): void {
   const { io } = cli;
-  const sinks = addCommandGroup(cli, 'sinks', 'show, test, reset, release and delete sinks', EXAMPLES);
+  const sinks = addCommandGroup(cli, 'sinks', 'show, test, pause, reset and repair sinks', EXAMPLES);
 
   addListCommand<SinkView>(cli, sinks, {
     description: 'list sinks with their state and lag',
@@ -55,7 +57,7 @@ export function addSinkCommands(cli: CommandLine): void {
     toCells: (sink) => [
       sink.name,
       sink.url,
-      sink.state,
+      sinkState(sink),
       sink.nodeId,
       sink.lag,
       sink.written,
@@ -85,6 +87,27 @@ export function addSinkCommands(cli: CommandLine): void {
         if (!result.ok) throw new CommandError(`sink "${sink}" cannot use its target: ${message}`);
       }),
     );
+
+  for (const [verb, description, done] of [
+    [
+      'pause',
+      'stop a sink from sending, even after a restart',
+      'The sink is paused. Its records wait in the log.',
+    ],
+    ['resume', 'let a paused sink continue', 'The sink has resumed.'],
+  ] as const)
+    addAdminCommand(sinks, verb, description, [`sinks ${verb} warehouse`])
+      .argument('<sink>')
+      .action(
+        adminAction(cli, async (admin, options: AdminOptions, sink: string) =>
+          print(
+            io,
+            options,
+            await admin.request<object>('POST', `${sinkPath(sink)}:${verb}`),
+            () => `${done}\n`,
+          ),
+        ),
+      );
 
   addResetCommand(cli, sinks, { noun: 'sink', example: 'warehouse', resourcePath: sinkPath });
 
@@ -144,7 +167,7 @@ export function addSinkCommands(cli: CommandLine): void {
       }),
     );
 
-  addAdminCommand(sinks, 'dismiss', 'forget the given-up and lost records of a sink', [
+  addAdminCommand(sinks, 'dismiss', 'forget the given-up, lost and dead-lettered records of a sink', [
     'sinks dismiss warehouse',
   ])
     .argument('<sink>')
@@ -181,7 +204,8 @@ function triedRecordsText(records: readonly SinkTestRecord[], columns: Parameter
 
 function* notesOf(sink: SinkView): Generator<string> {
   const { partitions, topics, error, lastError, lastRejection: rejection } = sink;
-  if (partitions === 0) yield `No topic matches ${topics.join(', ')} yet.`;
+  const unmatched = partitions === 0 ? topics : (sink.unmatchedTopics ?? []);
+  if (unmatched.length > 0) yield `No topic matches ${unmatched.join(', ')} yet.`;
   if (error !== null) yield error;
   else if (lastError !== null)
     yield `Last error, at ${new Date(lastError.atMs).toISOString()}: ${lastError.message}`;

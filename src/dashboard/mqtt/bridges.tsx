@@ -1,3 +1,4 @@
+import { type BridgeCondition, bridgeState } from '../../admin/forwarder-states.ts';
 import { path } from '../api/client.ts';
 import { ResetCursors } from '../consumers/reset-offsets.tsx';
 import { formatCount, formatQueued, formatTime } from '../format/numbers.ts';
@@ -8,13 +9,19 @@ import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
 
-const TONES = { connecting: undefined, connected: 'good', disconnected: 'bad' } as const;
+const TONES = {
+  connecting: undefined,
+  connected: 'good',
+  disconnected: 'bad',
+  blocked: 'bad',
+  retrying: 'warning',
+  'filter refused': 'warning',
+} as const;
 
-interface Bridge {
+interface Bridge extends BridgeCondition {
   name: string;
   url: string;
   nodeId?: number;
-  state: keyof typeof TONES;
   sinceMs: number;
   error: string | null;
   session: string;
@@ -37,9 +44,10 @@ const COLUMNS: Column<Bridge>[] = [
   {
     title: 'State',
     class: 'fill',
-    cell: ({ state, nodeId, error, notes = [] }) => (
+    cell: ({ nodeId, error, notes = [], ...bridge }) => (
       <>
-        <Badge tone={TONES[state]}>{state}</Badge> {nodeId !== undefined && <Badge>node {nodeId}</Badge>}
+        <Badge tone={TONES[bridgeState(bridge)]}>{bridgeState(bridge)}</Badge>{' '}
+        {nodeId !== undefined && <Badge>node {nodeId}</Badge>}
         {error !== null && <div class="wrap">{error}</div>}
         {notes.map((note) => (
           <div key={note} class="muted wrap">
@@ -67,7 +75,10 @@ const COLUMNS: Column<Bridge>[] = [
 
 export function Bridges() {
   return (
-    <Card title="Bridges to other brokers">
+    <Card
+      title="Bridges to other brokers"
+      actions={<span class="muted">The counts start with the bridge</span>}
+    >
       <PagedTable
         url="mqtt/bridges"
         columns={COLUMNS}

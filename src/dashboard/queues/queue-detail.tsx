@@ -8,6 +8,15 @@ import { Badge, Card, Facts, PageHeader, ProtocolBadge, Stat } from '../ui/layou
 import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
+import {
+  Dismiss,
+  DismissRecord,
+  givenUpRecords,
+  lostRecords,
+  nameOf,
+  type Position,
+  RecordLink,
+} from './undelivered.tsx';
 
 interface Progress {
   backlog: number;
@@ -21,6 +30,8 @@ export interface QueueSummary extends Progress {
   waiting: number;
   givenUp: number;
   lost?: number;
+  deadLetters?: number;
+  countsSinceMs?: number;
   kafkaMembers: number;
   mqttMembers: number;
   deadLetterTopic: string | null;
@@ -35,12 +46,16 @@ export interface QueueSummary extends Progress {
 interface Queue extends QueueSummary {
   members: { protocol: 'kafka' | 'mqtt'; clientId: string; host: string; inFlight: number }[];
   partitions: (Progress & { topic: string; partition: number; startOffset: number })[];
+  failedRecords?: FailedRecord[];
+  deadLetterRange?: object;
 }
 
-interface GivenUpRecord {
-  topic: string;
-  partition: number;
-  offset: number;
+interface FailedRecord extends Position {
+  attempts: number;
+  state: keyof typeof FAILED_STATES;
+}
+
+interface GivenUpRecord extends Position {
   deliveryCount: number;
   cause: 'rejected' | 'exhausted';
 }
@@ -72,25 +87,46 @@ const PARTITION_COLUMNS: Column<Queue['partitions'][number]>[] = [
   { title: 'In flight', class: 'number', cell: ({ inFlight }) => formatCount(inFlight) },
 ];
 
-const GIVEN_UP_COLUMNS: Column<GivenUpRecord>[] = [
-  { title: 'Topic', class: 'fill', cell: ({ topic }) => topic },
-  { title: 'Partition', class: 'number', cell: ({ partition }) => partition },
-  {
-    title: 'Offset',
-    class: 'number',
-    cell: ({ topic, partition, offset: at }) => (
-      <a href={link('records', { topic, partition, seek: 'offset', at })}>{formatCount(at)}</a>
-    ),
-  },
+const FAILED_STATES = {
+  waiting: 'Waits for a retry',
+  'in-flight': 'Being retried',
+  'dead-letter-pending': 'Waits for its dead letter',
+  'dead-lettered': 'Dead-lettered',
+};
+
+const RECORD_COLUMN: Column<Position> = {
+  title: 'Record',
+  class: 'fill',
+  cell: (record) => <RecordLink record={record} />,
+};
+
+const FAILED_COLUMNS: Column<FailedRecord>[] = [
+  RECORD_COLUMN,
+  { title: 'Failed attempts', class: 'number', cell: ({ attempts }) => attempts },
+  { title: 'State', cell: ({ state }) => FAILED_STATES[state] },
+];
+
+const givenUpColumns = (url: string): Column<GivenUpRecord>[] => [
+  RECORD_COLUMN,
   { title: 'Deliveries', class: 'number optional', cell: ({ deliveryCount }) => deliveryCount },
   { title: 'Cause', cell: ({ cause }) => cause },
+  { title: '', cell: (record) => <DismissRecord url={url} record={record} /> },
 ];
+
+/** Names the worst condition of a queue, if it has one. */
+export function QueueBadge({ problem, deadLetters = 0, givenUp, lost = 0, waiting }: QueueSummary) {
+  if (problem !== null) return <Badge tone="bad">failing</Badge>;
+  if (deadLetters > 0) return <Badge tone="warning">{plural(deadLetters, 'dead letter')}</Badge>;
+  if (givenUp > 0) return <Badge tone="warning">{formatCount(givenUp)} given up</Badge>;
+  if (lost > 0) return <Badge tone="warning">{formatCount(lost)} lost</Badge>;
+  return waiting > 0 ? <Badge tone="warning">retrying</Badge> : null;
+}
 
 export function QueueDetail({ name }: { name: string }) {
   const url = path`queues/${name}`;
   const resource = useApi<Queue>(url);
   const [redriven, setRedriven] = useState<Redriven>();
-  const { deadLetterTopic, givenUp = 0, lost = 0 } = resource.data ?? {};
+  const { deadLetterTopic, deadLetters = 0, deadLetterRange, givenUp = 0, lost = 0 } = resource.data ?? {};
   return (
     <>
       <PageHeader title={name} note={<a href={link('queues')}>← All queues</a>}>
@@ -101,14 +137,18 @@ export function QueueDetail({ name }: { name: string }) {
           Delete <b>{name}</b> with its progress, filter and settings? Its topics keep their records.
         </Confirm>
         {givenUp > 0 && (
-          <Confirm label="Dismiss given-up records" onConfirm={() => send('DELETE', `${url}/given-up`)}>
-            Forget {plural(givenUp, 'given-up record')}? They stay in their topics, but cannot be sent back.
-          </Confirm>
+          <Dismiss url={url} label="Dismiss given-up records" select={() => givenUpRecords(url)} />
         )}
-        {givenUp === 0 && lost > 0 && (
-          <Confirm label="Dismiss lost records" onConfirm={() => send('DELETE', `${url}/given-up`)}>
-            Stop reporting the loss of {plural(lost, 'record')}?
-          </Confirm>
+        {lost > 0 && <Dismiss url={url} label="Dismiss lost records" select={() => lostRecords(lost)} />}
+        {deadLetters > 0 && (
+          <Dismiss
+            url={url}
+            label="Dismiss dead letters"
+            select={() => ({
+              text: `Forget ${plural(deadLetters, 'dead letter')}? They stay in ${deadLetterTopic}, but cannot be sent back.`,
+              deadLetters: deadLetterRange,
+            })}
+          />
         )}
         {(deadLetterTopic || givenUp > 0) && (
           <Confirm
@@ -120,7 +160,7 @@ export function QueueDetail({ name }: { name: string }) {
             {givenUp > 0 && deadLetterTopic && ' and '}
             {deadLetterTopic && (
               <>
-                the records in <b>{deadLetterTopic}</b>
+                the records of {plural(deadLetters, 'dead letter')} in <b>{deadLetterTopic}</b>
               </>
             )}{' '}
             to this queue's members again?
@@ -141,12 +181,26 @@ export function QueueDetail({ name }: { name: string }) {
 }
 
 function QueueState(queue: Queue) {
-  const { counts, deadLetterTopic: topic, problem, warning } = queue;
+  const {
+    counts,
+    deadLetterTopic: topic,
+    problem,
+    warning,
+    deadLetters = 0,
+    failedRecords = [],
+    countsSinceMs,
+  } = queue;
   return (
     <>
       {problem !== null && (
         <p role="alert">
           <Badge tone="bad">failing</Badge> {problem}
+        </p>
+      )}
+      {deadLetters > 0 && topic !== null && (
+        <p role="note">
+          <Badge tone="warning">{plural(deadLetters, 'dead letter')}</Badge> The workers failed on these jobs.
+          Their dead letters wait in <a href={link('records', { topic })}>{topic}</a>.
         </p>
       )}
       {warning !== null && (
@@ -168,16 +222,27 @@ function QueueState(queue: Queue) {
           note={`${queue.kafkaMembers} Kafka, ${queue.mqttMembers} MQTT`}
         />
       </div>
+      {failedRecords.length > 0 && (
+        <Card
+          title="Failed records"
+          actions={<span class="muted">At most 20 unfinished and 20 dead-lettered ones</span>}
+        >
+          <Table rows={failedRecords} columns={FAILED_COLUMNS} empty={null} />
+        </Card>
+      )}
       {queue.givenUp > 0 && (
         <Card title={`Given-up records (${formatCount(queue.givenUp)})`}>
           <PagedTable
             url={path`queues/${queue.name}/given-up`}
-            columns={GIVEN_UP_COLUMNS}
+            columns={givenUpColumns(path`queues/${queue.name}`)}
+            keyOf={nameOf}
             empty={<Empty title="No records" />}
           />
         </Card>
       )}
-      <Card title="Since the queue was loaded">
+      <Card
+        title={`Since ${countsSinceMs === undefined ? 'the queue was loaded' : formatTime(countsSinceMs)}`}
+      >
         <Facts
           rows={[
             ['Accepted', formatCount(counts.accepted)],

@@ -1,19 +1,18 @@
 import { formatCount, formatTime } from '../format/numbers.ts';
 import { link, useParams } from '../state/route.ts';
-import { Badge, Card, PageHeader } from '../ui/layout.tsx';
+import { Card, PageHeader } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
-import { QueueDetail, type QueueSummary } from './queue-detail.tsx';
+import { QueueBadge, QueueDetail, type QueueSummary } from './queue-detail.tsx';
 
 const COLUMNS: Column<QueueSummary>[] = [
   {
     title: 'Queue',
     class: 'fill',
-    cell: ({ name, problem }) => (
+    cell: (queue) => (
       <>
-        <a href={link('queues', { queue: name })}>{name}</a>{' '}
-        {problem !== null && <Badge tone="bad">failing</Badge>}
+        <a href={link('queues', { queue: queue.name })}>{queue.name}</a> <QueueBadge {...queue} />
       </>
     ),
   },

@@ -1,5 +1,6 @@
 import { useState } from 'preact/hooks';
 import { path, send } from '../api/client.ts';
+import { nameOf, type Position, RecordLink } from '../queues/undelivered.tsx';
 import { Form } from '../ui/form.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
@@ -12,12 +13,6 @@ interface Props {
 
 type Row = Record<string, string | null>;
 
-interface Position {
-  topic: string;
-  partition: number;
-  offset: number;
-}
-
 interface TriedRecord extends Position {
   rows: Row[];
   error: string | null;
@@ -28,8 +23,6 @@ interface TestResult {
   message: string;
   records?: TriedRecord[];
 }
-
-const nameOf = ({ topic, partition, offset }: Position) => `${topic}/${partition} offset ${offset}`;
 
 export function TestSink({ sink, close }: Props) {
   const [result, setResult] = useState<TestResult>();
@@ -75,7 +68,7 @@ function TriedRecords({ records }: { records: TriedRecord[] }) {
 }
 
 const GIVEN_UP_COLUMNS: Column<Position & { reason: string }>[] = [
-  { title: 'Record', cell: nameOf },
+  { title: 'Record', cell: (record) => <RecordLink record={record} /> },
   { title: 'Reason', class: 'fill', cell: ({ reason }) => reason },
 ];
 

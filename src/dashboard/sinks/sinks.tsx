@@ -1,6 +1,8 @@
+import { type SinkCondition, sinkState } from '../../admin/forwarder-states.ts';
 import { path, send } from '../api/client.ts';
 import { ResetCursors } from '../consumers/reset-offsets.tsx';
-import { formatCount, formatTime } from '../format/numbers.ts';
+import { formatAge, formatCount, formatTime, plural } from '../format/numbers.ts';
+import { Dismiss, givenUpRecords, lostRecords, RecordLink } from '../queues/undelivered.tsx';
 import { Action, Confirm } from '../ui/dialog.tsx';
 import { Badge, Card, PageHeader } from '../ui/layout.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
@@ -8,13 +10,19 @@ import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
 import { GivenUpRecords, TestSink } from './sink-actions.tsx';
 
-const TONES = { waiting: 'bad', starting: undefined, running: 'good', retrying: 'bad' } as const;
+const TONES = {
+  waiting: 'bad',
+  starting: undefined,
+  running: 'good',
+  retrying: 'bad',
+  paused: 'warning',
+  'topic missing': 'warning',
+} as const;
 
-interface Sink {
+interface Sink extends SinkCondition {
   name: string;
   url: string;
   topics: string[];
-  state: keyof typeof TONES;
   sinceMs: number;
   error: string | null;
   lag: number | null;
@@ -25,6 +33,8 @@ interface Sink {
   looped?: number;
   held?: number;
   givenUp?: number;
+  undismissed?: { lost: number; deadLetters: number };
+  countsSinceMs?: number;
   lastError: { message: string; atMs: number } | null;
   lastRejection: { topic: string; partition: number; offset: number; reason: string } | null;
 }
@@ -44,48 +54,102 @@ const COLUMNS: Column<Sink>[] = [
   },
   { title: 'State', class: 'fill', cell: (sink) => <State {...sink} /> },
   { title: 'Lag', class: 'number', cell: (sink) => formatCount(sink.lag) },
-  { title: 'Written', class: 'number optional', cell: (sink) => formatCount(sink.written) },
-  { title: 'Not delivered', class: 'number optional', cell: (sink) => <Undelivered {...sink} /> },
   {
-    title: '',
-    cell: ({ name, held = 0, givenUp = 0, lost }) => (
+    title: 'Written',
+    class: 'number optional',
+    cell: ({ written, countsSinceMs }) => (
       <>
-        {held > 0 && (
-          <Confirm
-            label="Release"
-            title={`Release ${name}`}
-            kind="quiet"
-            onConfirm={() => send('POST', path`sinks/${name}:release`, {})}
-          >
-            The held records are tried once more. If the target rejects them again, they go to the dead-letter
-            topic, or are remembered if the sink has none.
-          </Confirm>
+        {formatCount(written)}
+        {countsSinceMs !== undefined && (
+          <div class="muted" title={formatTime(countsSinceMs)}>
+            from {formatAge(countsSinceMs)}
+          </div>
         )}
-        {givenUp > 0 && (
-          <Action label="Given up" title={`Given-up records of ${name}`} kind="quiet">
-            {(close) => <GivenUpRecords sink={name} close={close} />}
-          </Action>
-        )}
-        {givenUp + lost > 0 && (
-          <Confirm
-            label="Dismiss"
-            title={`Dismiss the records of ${name}`}
-            kind="quiet"
-            onConfirm={() => send('DELETE', path`sinks/${name}/given-up`)}
-          >
-            Forget the given-up and lost records? They cannot be sent again afterwards.
-          </Confirm>
-        )}
-        <Action label="Test" title={`Test ${name}`} kind="quiet">
-          {(close) => <TestSink sink={name} close={close} />}
-        </Action>
-        <Action label="Reset" title={`Reset ${name}`} kind="quiet">
-          {(close) => <ResetCursors url={path`sinks/${name}:reset`} close={close} />}
-        </Action>
       </>
     ),
   },
+  { title: 'Not delivered', class: 'number optional', cell: (sink) => <Undelivered {...sink} /> },
+  { title: '', cell: (sink) => <Actions {...sink} /> },
 ];
+
+function Actions({ name, state, lag, held = 0 }: Sink) {
+  const url = path`sinks/${name}`;
+  return (
+    <>
+      {held > 0 && (
+        <Confirm
+          label="Release"
+          title={`Release ${name}`}
+          kind="quiet"
+          onConfirm={() => send('POST', `${url}:release`, {})}
+        >
+          Try {plural(held, 'held record')} once more? Those that the target rejects again go to the
+          dead-letter topic, or are given up if the sink has none.
+        </Confirm>
+      )}
+      {state === 'paused' ? (
+        <Confirm
+          label="Resume"
+          title={`Resume ${name}`}
+          kind="quiet"
+          onConfirm={() => send('POST', `${url}:resume`)}
+        >
+          Continue with {plural(lag ?? 0, 'waiting record')}?
+        </Confirm>
+      ) : (
+        <Confirm
+          label="Pause"
+          title={`Pause ${name}`}
+          kind="quiet"
+          onConfirm={() => send('POST', `${url}:pause`)}
+        >
+          The sink sends nothing until it is resumed, even after a restart. Its records wait in the log.
+        </Confirm>
+      )}
+      <Action label="Test" title={`Test ${name}`} kind="quiet">
+        {(close) => <TestSink sink={name} close={close} />}
+      </Action>
+      <Action label="Reset" title={`Reset ${name}`} kind="quiet">
+        {(close) => <ResetCursors url={`${url}:reset`} close={close} />}
+      </Action>
+    </>
+  );
+}
+
+/** The undelivered records that are listed as a problem, each kind with its remedies. */
+function Remedies({
+  name,
+  givenUp = 0,
+  undismissed: { lost, deadLetters } = { lost: 0, deadLetters: 0 },
+}: Sink) {
+  const url = path`sinks/${name}`;
+  const text = `Stop reporting ${plural(deadLetters, 'dead letter')}? They stay in their topic.`;
+  return (
+    <>
+      {givenUp > 0 && (
+        <div class="wrap">
+          <Badge tone="warning">{formatCount(givenUp)} given up</Badge>
+          <Action label="Review" title={`Given-up records of ${name}`} kind="quiet">
+            {(close) => <GivenUpRecords sink={name} close={close} />}
+          </Action>
+          <Dismiss url={url} label="Dismiss" kind="quiet" select={() => givenUpRecords(url)} />
+        </div>
+      )}
+      {deadLetters > 0 && (
+        <div class="wrap">
+          <Badge tone="warning">{plural(deadLetters, 'dead letter')}</Badge>
+          <Dismiss url={url} label="Dismiss" kind="quiet" select={() => ({ text, deadLetters })} />
+        </div>
+      )}
+      {lost > 0 && (
+        <div class="wrap">
+          <Badge tone="warning">{formatCount(lost)} lost</Badge>
+          <Dismiss url={url} label="Dismiss" kind="quiet" select={() => lostRecords(lost)} />
+        </div>
+      )}
+    </>
+  );
+}
 
 /** One column for all of these counters leaves room for the sink's name and its errors. */
 function Undelivered({ held = 0, deadLettered, skipped, lost, looped = 0 }: Sink) {
@@ -100,12 +164,28 @@ function Undelivered({ held = 0, deadLettered, skipped, lost, looped = 0 }: Sink
   ));
 }
 
-function State({ state, sinceMs, error, lastError, lastRejection: rejection }: Sink) {
+function State(sink: Sink) {
+  const {
+    sinceMs,
+    error,
+    lastError,
+    lastRejection: rejection,
+    givenUp,
+    undismissed,
+    unmatchedTopics = [],
+  } = sink;
+  const state = sinkState(sink);
+  const isDropping = state === 'running' && (givenUp || undismissed?.lost || undismissed?.deadLetters);
   return (
     <>
       <span title={`Since ${formatTime(sinceMs)}`}>
-        <Badge tone={TONES[state]}>{state}</Badge>
+        <Badge tone={isDropping ? 'warning' : TONES[state]}>{isDropping ? 'incomplete' : state}</Badge>
       </span>
+      {unmatchedTopics.length > 0 && (
+        <div class="wrap">
+          No topic matches {unmatchedTopics.join(', ')}. Check the spelling, or create the topic.
+        </div>
+      )}
       {error !== null && <div class="wrap">{error}</div>}
       {error === null && lastError && (
         <div class="muted wrap">
@@ -114,9 +194,10 @@ function State({ state, sinceMs, error, lastError, lastRejection: rejection }: S
       )}
       {rejection && (
         <div class="muted wrap">
-          Last rejected, {rejection.topic}/{rejection.partition} offset {rejection.offset}: {rejection.reason}
+          Last rejected, <RecordLink record={rejection} />: {rejection.reason}
         </div>
       )}
+      <Remedies {...sink} />
     </>
   );
 }

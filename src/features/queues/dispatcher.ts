@@ -20,6 +20,7 @@ import { Queue, type QueueOptions } from './queue.ts';
 import type { QueuePartition } from './queue-partition.ts';
 import { spread } from './spread.ts';
 import { partitionKey } from './state-records.ts';
+import { WaitingLetters } from './waiting-letters.ts';
 import type { Worker } from './workers.ts';
 
 interface Waiter {
@@ -45,6 +46,7 @@ const UNLIMITED = Number.POSITIVE_INFINITY;
 export class Dispatcher {
   readonly queue: Queue;
   readonly deadLetters: DeadLetters;
+  readonly waitingLetters: WaitingLetters;
   /** Why new partitions cannot be started, if so. */
   coverageFailure: string | undefined;
   /** The longest waiting worker is served first. */
@@ -59,6 +61,7 @@ export class Dispatcher {
   constructor(options: QueueOptions) {
     this.queue = new Queue(options, (partition) => this.#offer(partition));
     this.deadLetters = new DeadLetters(this.queue);
+    this.waitingLetters = new WaitingLetters(this.queue);
   }
 
   /** Whether {@link maintain} has nothing to do until the next request. */

@@ -25,3 +25,5 @@ export const TOPICS_MAX = 1_000;
 export const WAIT_MS_MAX = 30_000;
 /** A worker is forgotten this long after its last request has ended, unless it is a Kafka member that holds locks. */
 export const WORKER_IDLE_MS = 60_000;
+/** A description lists this many failing records, and as many dead letters. */
+export const FAILED_RECORDS_LISTED_MAX = 20;

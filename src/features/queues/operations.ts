@@ -5,6 +5,7 @@ import type {
   Partition,
   PeerIdentity,
   QueueAssignment,
+  QueueDismissal,
   QueueError,
 } from '../../../protocols/port/index.ts';
 import { authorizeSettings } from './dead-letter-access.ts';
@@ -17,7 +18,7 @@ import type { Queue } from './queue.ts';
 import { redrive } from './redrive.ts';
 import { changeOverrides, describeSettings } from './settings.ts';
 import { partitionKey } from './state-records.ts';
-import { describe, listGivenUp } from './views.ts';
+import { describe, listFailed, listGivenUp } from './views.ts';
 import type { Worker } from './workers.ts';
 
 export interface Call {
@@ -86,13 +87,17 @@ export const OPERATIONS: Operations = {
 
   exists: async ({ queue }) => checkExists(queue) ?? {},
 
-  async describe({ queue, dispatcher }, { givenUp }) {
+  async describe({ queue, dispatcher }, { givenUp, failures }) {
     if (queue.state === 'created') await refresh(dispatcher, true);
     if (!(await queue.storage.confirm())) return UNAVAILABLE;
     return (
       checkExists(queue) ?? {
         ...describe(dispatcher),
         ...(givenUp && { givenUpRecords: listGivenUp(queue, givenUp) }),
+        ...(failures && {
+          failedRecords: listFailed(dispatcher),
+          deadLetterRange: dispatcher.waitingLetters.range,
+        }),
       }
     );
   },
@@ -151,20 +156,36 @@ export const OPERATIONS: Operations = {
   redrive: ({ queue, exclusive }, { countMax }) =>
     exclusive(async () => checkExists(queue) ?? redrive(queue, countMax)),
 
-  dismiss: ({ queue, exclusive }) =>
+  dismiss: ({ queue, dispatcher, exclusive }, { only }) =>
     exclusive(async () => {
-      let count = 0;
-      for (const partition of queue.partitions.values()) {
-        const { givenUp } = partition.deliveries;
-        if (givenUp.size + partition.lostCount === 0) continue;
-        count += givenUp.size + partition.lostCount;
-        partition.lostCount = 0;
-        givenUp.clear();
-        queue.markChanged(partition);
-      }
+      const letters = only?.deadLetters ? await dispatcher.waitingLetters.dismiss(only.deadLetters) : 0;
+      if (typeof letters === 'string') return queueError('unavailable', letters);
+      const count = letters + dismissRecords(queue, only);
       return checkExists(queue) ?? (await queue.flush()) ?? { count };
     }),
 };
+
+/** Returns the number of given-up and lost records that it forgot. */
+function dismissRecords(queue: Queue, only: QueueDismissal | undefined): number {
+  let count = 0;
+  let lostLeft = only?.lost ?? Number.POSITIVE_INFINITY;
+  for (const partition of queue.partitions.values()) {
+    const {
+      log,
+      deliveries: { givenUp },
+    } = partition;
+    const { size } = givenUp;
+    if (only === undefined) givenUp.clear();
+    for (const record of only?.records ?? [])
+      if (record.partition === log?.partition && record.topic === log.topic) givenUp.delete(record.offset);
+    const lost = Math.min(lostLeft, partition.lostCount);
+    partition.lostCount -= lost;
+    lostLeft -= lost;
+    count += lost + size - givenUp.size;
+    if (lost > 0 || givenUp.size < size) queue.markChanged(partition);
+  }
+  return count;
+}
 
 /** Updates the figures that need a read of the log. */
 export async function refresh(dispatcher: Dispatcher, needsLatestOffsets: boolean): Promise<void> {
@@ -177,6 +198,7 @@ export async function refresh(dispatcher: Dispatcher, needsLatestOffsets: boolea
     const { log } = partition;
     if (log !== undefined && hub.cluster.leaderOf(log.topic, log.partition) >= 0) await partition.refresh();
   }
+  await dispatcher.waitingLetters.refresh();
 }
 
 function checkExists({ name, state }: Queue): QueueError | undefined {

@@ -86,6 +86,7 @@ export class Queue implements PartitionHost {
     removed: 0,
     forgotten: 0,
   };
+  readonly countsSinceMs: number;
   /** Called when records of the partition may have become available. */
   readonly offer: (partition: QueuePartition) => void;
   readonly #partitions = new Map<string, QueuePartition>();
@@ -101,6 +102,7 @@ export class Queue implements PartitionHost {
   constructor({ context, storage, name, stored }: QueueOptions, offer: Queue['offer']) {
     this.offer = offer;
     this.name = name;
+    this.countsSinceMs = context.hub.clock.now();
     this.context = context;
     this.storage = storage;
     this.writer = new StateWriter(async (records) =>

@@ -1,24 +1,16 @@
 // Makes given-up records pending again: first those that the queue remembers, then those of its dead letters.
 
-import type { Partition, QueueError, RecordCursor, Redriven } from '../../../protocols/port/index.ts';
-import { DECODED_HEADERS_MAX } from '../../../protocols/records/decoded-headers.ts';
-import { correctedMs } from '../../../storage/base/wall-time.ts';
-import { ENABLING_CONFIG, HEADER_PREFIX } from './dead-letters.ts';
+import type { Partition, QueueError, Redriven } from '../../../protocols/port/index.ts';
+import { advance, type Letter, parseLetter, positionIn } from './dead-letter-reads.ts';
+import { ENABLING_CONFIG } from './dead-letters.ts';
 import { queueError, UNAVAILABLE } from './errors.ts';
 import { findPresent, visitRecords } from './log-reads.ts';
 import type { Queue } from './queue.ts';
 import type { QueuePartition } from './queue-partition.ts';
-import { parsePartitionKey, partitionKey } from './state-records.ts';
 
 const READ_BYTES = 1024 * 1024;
 /** Limit on the reads of one request, since other queues can share the dead-letter topic. */
 const READS_MAX = 64;
-
-interface Letter {
-  readonly offset: number;
-  /** Undefined if the queue no longer reads the record's partition. */
-  readonly source: { readonly partition: QueuePartition; readonly offset: number } | undefined;
-}
 
 export async function redrive(queue: Queue, countMax: number): Promise<Redriven | QueueError> {
   const run = new Redrive(queue, countMax);
@@ -88,12 +80,12 @@ class Redrive {
     const ends = topic.partitions.map((log) => [log, log.highWatermark] as const);
     let reads = 0;
     for (const [log, endOffset] of ends) {
-      while (this.#positionIn(log) < endOffset) {
+      while (positionIn(this.#queue, log) < endOffset) {
         const mayContinue = await this.#sendRead(log, endOffset);
         if (typeof mayContinue !== 'boolean') return mayContinue;
         if (!mayContinue || ++reads >= READS_MAX) break;
       }
-      if (this.#positionIn(log) < endOffset) this.result.isComplete = false;
+      if (positionIn(this.#queue, log) < endOffset) this.result.isComplete = false;
     }
     return undefined;
   }
@@ -101,11 +93,11 @@ class Redrive {
   /** Sends back the letters of one read. False if it stopped before their end. */
   async #sendRead(log: Partition, endOffset: number): Promise<boolean | QueueError> {
     const queue = this.#queue;
-    const offset = this.#positionIn(log);
+    const offset = positionIn(this.#queue, log);
     const letters: Letter[] = [];
     const readEnd = await visitRecords(queue.cursor, log, { offset, maxBytes: READ_BYTES }, (record) => {
       if (record.offset >= endOffset) return false;
-      const letter = this.#parse(record);
+      const letter = parseLetter(queue, record);
       if (letter !== undefined) letters.push(letter);
       return true;
     });
@@ -129,7 +121,7 @@ class Redrive {
       return false;
     });
     for (const partition of present.keys()) queue.markChanged(partition);
-    this.#advance(log, unsent?.offset ?? readEnd);
+    advance(queue, log, unsent?.offset ?? readEnd);
     return unsent === undefined && readEnd > offset;
   }
 
@@ -165,44 +157,5 @@ class Redrive {
     return typeof present === 'string'
       ? queueError('unavailable', `Cannot read ${log.topic}: ${present}`)
       : present;
-  }
-
-  /** Undefined unless the record is a dead letter of this queue. */
-  #parse(record: RecordCursor): Letter | undefined {
-    const queue = this.#queue;
-    if (record.headerCount > DECODED_HEADERS_MAX) return undefined;
-    const fields = new Map<string, string>();
-    while (record.nextHeader()) {
-      const { bytes, nameStart, nameEnd, itemStart, itemEnd } = record;
-      const name = bytes.toString('utf8', nameStart, nameEnd);
-      if (name.startsWith(HEADER_PREFIX) && itemEnd >= 0)
-        fields.set(name.slice(HEADER_PREFIX.length), bytes.toString('utf8', itemStart, itemEnd));
-    }
-    if (fields.get('group') !== queue.name) return undefined;
-    const { topics, clock } = queue.hub;
-    const topicId = fields.get('topic.id') ?? topics.get(fields.get('topic') ?? '')?.topicId ?? '';
-    const partition = queue.partitions.get(
-      partitionKey({ topicId, partition: Number(fields.get('partition')) }),
-    );
-    const offset = Number(fields.get('offset'));
-    // Without the topic's ID, a letter that predates the queue's start in the partition is of an earlier topic.
-    const startedAtMs = fields.has('topic.id') ? undefined : partition?.startedAtMs;
-    const isEarlier =
-      startedAtMs !== undefined && correctedMs(clock, record.timestampMs) < correctedMs(clock, startedAtMs);
-    const isKnown = partition !== undefined && Number.isSafeInteger(offset) && !isEarlier;
-    return { offset: record.offset, source: isKnown ? { partition, offset } : undefined };
-  }
-
-  #positionIn(log: Partition): number {
-    return Math.max(this.#queue.definition.redriven?.[partitionKey(log)] ?? 0, log.logStartOffset);
-  }
-
-  /** Keeps the positions in earlier dead-letter topics, which the queue may use again. */
-  #advance(log: Partition, offset: number): void {
-    const queue = this.#queue;
-    const kept = Object.entries(queue.definition.redriven ?? {}).filter(
-      ([key]) => queue.hub.topics.getById(parsePartitionKey(key).topicId) !== undefined,
-    );
-    queue.define({ redriven: { ...Object.fromEntries(kept), [partitionKey(log)]: offset } });
   }
 }

@@ -1,6 +1,7 @@
 // A queue as the admin interfaces and the metrics show it.
 import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type {
+  FailedRecord,
   GivenUpQuery,
   GivenUpView,
   MetricSink,
@@ -9,7 +10,7 @@ import type {
   QueueView,
 } from '../../../protocols/port/index.ts';
 import type { Dispatcher } from './dispatcher.ts';
-import { PENDING_PER_LANE_MAX } from './limits.ts';
+import { FAILED_RECORDS_LISTED_MAX, PENDING_PER_LANE_MAX } from './limits.ts';
 import type { Queue } from './queue.ts';
 import { partitionKey } from './state-records.ts';
 
@@ -41,6 +42,10 @@ export function summarize(dispatcher: Dispatcher): QueueSummary {
     waiting,
     givenUp,
     ...(allowsFeature(queue.hub.cluster, 'lasting-losses') && { lost }),
+    ...(allowsFeature(queue.hub.cluster, 'failure-details') && {
+      deadLetters: dispatcher.waitingLetters.count,
+      countsSinceMs: queue.countsSinceMs,
+    }),
     oldestTimestampMs,
     kafkaMembers: queue.membership.members.size,
     mqttMembers: queue.workers.filterMembers().length,
@@ -125,6 +130,36 @@ export function describe(dispatcher: Dispatcher): QueueView {
     .flatMap((partition) => partition.view() ?? [])
     .sort((a, b) => (a.topic === b.topic ? a.partition - b.partition : a.topic < b.topic ? -1 : 1));
   return { ...summarize(dispatcher), epoch: membership.epoch, members, partitions: views };
+}
+
+/** The unfinished records with the most failed attempts, and then the records of the first dead letters. */
+export function listFailed({ queue, waitingLetters }: Dispatcher): FailedRecord[] {
+  const failing: FailedRecord[] = [];
+  for (const { log, deliveries } of queue.partitions.values()) {
+    if (log === undefined) continue;
+    for (const { pending } of deliveries.lanes)
+      for (const { offset, deliveryCount, holder, cause } of pending.values()) {
+        const attempts = holder === undefined ? deliveryCount : deliveryCount - 1;
+        const state = cause ? 'dead-letter-pending' : holder === undefined ? 'waiting' : 'in-flight';
+        if (attempts > 0)
+          failing.push({ topic: log.topic, partition: log.partition, offset, attempts, state });
+      }
+  }
+  failing.sort((left, right) => right.attempts - left.attempts);
+  const deadLettered = waitingLetters.first.flatMap(({ source, deliveryCount: attempts }): FailedRecord[] => {
+    const log = source?.partition.log;
+    if (log === undefined || source!.offset < log.logStartOffset) return [];
+    return [
+      {
+        topic: log.topic,
+        partition: log.partition,
+        offset: source!.offset,
+        attempts,
+        state: 'dead-lettered',
+      },
+    ];
+  });
+  return [...failing.slice(0, FAILED_RECORDS_LISTED_MAX), ...deadLettered];
 }
 
 /** Ordered by partition and offset. */

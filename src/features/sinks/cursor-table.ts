@@ -2,7 +2,8 @@
 //
 // Keys are text and values are JSON:
 //   <sink>                        {"topics": [...]}, the patterns to which `from` has been applied
-//   <sink>/<topic ID>/<partition> {"offset": 7, "start": 0, "isReset": true, "restore": 100003, "lost": 2}
+//   <sink>/<topic ID>/<partition> {"offset": 7, "start": 0, "isReset": true, "restore": 100003, "lost": 2, "deadLetters": 1}
+//   #<sink>                       {"sinceMs": 1790000000000}, while the sink is paused
 //   !<sink>/<topic ID>/<partition>/<page> [[first, last, 0 if due or else 1, reason], ...], the given-up records
 import type { Hub, Partition, StateRecord, StateTable } from '../../../protocols/port/index.ts';
 import { inBatches } from '../queues/state-writer.ts';
@@ -10,8 +11,9 @@ import type { GivenUpRuns } from './undelivered.ts';
 
 const CURSOR_TOPIC = '__sink_cursors';
 const WRITE_BYTES_MAX = 200_000;
-/** No sink's name starts with it, so release 0.10.0 ignores these keys. */
+// No sink's name starts with either prefix, so release 0.10.0 ignores these keys.
 const PAGE_PREFIX = '!';
+const PAUSE_PREFIX = '#';
 
 export interface Cursor {
   /** The next offset to send. */
@@ -26,6 +28,8 @@ export interface Cursor {
   readonly targetMax?: number;
   /** The records lost since the last dismissal. Negative if that included deleted offsets which the cursor has yet to pass. */
   readonly lost?: number;
+  /** The dead letters written since the last dismissal. */
+  readonly deadLetters?: number;
 }
 
 export type CursorChange = readonly [
@@ -96,6 +100,18 @@ export class CursorTable {
     return (this.#entriesOf(sink)?.get(sink) as { topics: string[] } | undefined)?.topics ?? [];
   }
 
+  /** Undefined unless the sink is paused. */
+  pausedAtMs(sink: string): number | undefined {
+    return (this.#entriesOf(sink)?.get(PAUSE_PREFIX + sink) as { sinceMs: number } | undefined)?.sinceMs;
+  }
+
+  /** Throws if the write fails. */
+  async setPaused(sink: string, isPaused: boolean): Promise<void> {
+    if (isPaused === (this.pausedAtMs(sink) !== undefined)) return;
+    const pause = isPaused ? { sinceMs: this.#hub.clock.now() } : null;
+    await this.#write(sink, [stateRecord(PAUSE_PREFIX + sink, pause)]);
+  }
+
   cursorOf(sink: string, partition: Partition): Cursor | undefined {
     return this.#entriesOf(sink)?.get(cursorKey(sink, partition)) as Cursor | undefined;
   }
@@ -130,12 +146,12 @@ export class CursorTable {
     await this.#write(sink, records);
   }
 
-  /** Deletes the patterns and all cursors of a sink. Returns false if it has none. Throws if a write fails. */
+  /** Deletes the patterns, the pause and all cursors of a sink. Returns false if it has none. Throws if a write fails. */
   async delete(sink: string): Promise<boolean> {
     const changes = this.partitionsOf(sink).map((partition): CursorChange => [partition, null]);
     if (changes.length === 0 && !this.#entriesOf(sink)?.has(sink)) return false;
     // The patterns go first: with them, a missing cursor would mean offset 0, whatever `from` says.
-    await this.#write(sink, [stateRecord(sink, null)]);
+    await this.#write(sink, [stateRecord(sink, null), stateRecord(PAUSE_PREFIX + sink, null)]);
     await this.write(sink, changes);
     return true;
   }

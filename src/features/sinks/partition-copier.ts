@@ -1,7 +1,14 @@
 // Copies one partition to a sink's target, in offset order. It keeps only an offset between attempts, and reads the
 // log again for each, so an outage of any length takes no memory.
 
-import type { Hub, Partition, SinkHold, SinkOptions } from '../../../protocols/port/index.ts';
+import type {
+  Hub,
+  Partition,
+  SinkDismissal,
+  SinkHold,
+  SinkLosses,
+  SinkOptions,
+} from '../../../protocols/port/index.ts';
 import { countOffsets } from '../../../protocols/records/lag.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
@@ -34,6 +41,7 @@ export interface CopierContext {
   readonly reader: RecordReader;
   readonly attempts: Attempts;
   readonly stopping: Cancellation;
+  readonly isPaused: boolean;
   /** Calls the writer with the sink's timeout. Throws if this node may not act for the sink. */
   call<Result>(work: (signal: AbortSignal) => Promise<Result>): Promise<Result>;
   /** Throws unless the cluster confirms that this node owns the sink. */
@@ -91,7 +99,7 @@ export class PartitionCopier {
   constructor(context: CopierContext, partition: Partition, cursor: Cursor, givenUp: GivenUpRuns) {
     this.#context = context;
     this.partition = partition;
-    this.undelivered = new Undelivered(givenUp, cursor.lost ?? 0);
+    this.undelivered = new Undelivered(givenUp, cursor.lost ?? 0, cursor.deadLetters);
     this.#offset = cursor.offset;
     this.#isReset = cursor.isReset === true;
     this.#restore = cursor.restore ?? 0;
@@ -122,6 +130,7 @@ export class PartitionCopier {
       ...(this.#restore > 0 && { restore: this.#restore }),
       ...(this.#storesTargetMax && { targetMax: this.#targetOffsetMax }),
       ...(this.undelivered.lostCount !== 0 && { lost: this.undelivered.lostCount }),
+      ...(this.undelivered.deadLetterCount > 0 && { deadLetters: this.undelivered.deadLetterCount }),
     };
   }
 
@@ -167,13 +176,16 @@ export class PartitionCopier {
     return count;
   }
 
-  /** Forgets the given-up and lost records, and returns their number. */
-  dismiss(): number {
-    const { lostCount } = this;
-    this.undelivered.lostCount -= lostCount;
-    const count = lostCount + this.undelivered.dismiss();
-    if (count > 0) this.#context.onMoved(this);
-    return count;
+  /** Returns the numbers that it forgot, which are at most those requested. Without `records`, it forgets all. */
+  dismiss(wanted: SinkLosses, records?: SinkDismissal['records']): SinkLosses & { readonly givenUp: number } {
+    const { undelivered } = this;
+    const lost = Math.min(wanted.lost, this.lostCount);
+    const deadLetters = Math.min(wanted.deadLetters, undelivered.deadLetterCount);
+    undelivered.lostCount -= lost;
+    undelivered.deadLetterCount -= deadLetters;
+    const givenUp = undelivered.dismiss(records);
+    if (lost + deadLetters + givenUp > 0) this.#context.onMoved(this);
+    return { lost, deadLetters, givenUp };
   }
 
   /** Reads the target's cursor again. */
@@ -184,12 +196,13 @@ export class PartitionCopier {
 
   /** Resolves when the sink stops or the topic is deleted. Never rejects. */
   async run(): Promise<void> {
-    const { attempts, status } = this.#context;
+    const { attempts, isPaused, status, stopping } = this.#context;
     const unsubscribe = this.partition.onAdvance(() => {
       this.#keepTargetMax();
       this.#followLogStart();
     });
     this.#followLogStart();
+    while (isPaused && !this.#hasEnded) await stopping.wait(undefined, (wake) => this.#subscribe(wake));
     for (let failures = 0; !this.#hasEnded; ) {
       try {
         await attempts.run(() => this.#takeTurn(), this.partition.topic);
@@ -462,11 +475,12 @@ export class PartitionCopier {
     const { hub, options, status } = this.#context;
     const reason = errorText(error, options.target);
     const topic = this.#context.deadLetterTopicOf(this.partition);
-    if (topic !== undefined)
-      await writeDeadLetter(hub, topic, { sink: options.name, source: this.partition, record, reason });
-    else {
+    if (topic === undefined) {
       this.undelivered.add(record.offset, error.summary, this.#context.isAtGivenUpLimit());
       await this.#storeUndelivered(writer);
+    } else {
+      await writeDeadLetter(hub, topic, { sink: options.name, source: this.partition, record, reason });
+      this.undelivered.deadLetterCount++;
     }
     await this.#jumpTo(writer, record.offset + 1);
     this.#sender.suspects.remove();

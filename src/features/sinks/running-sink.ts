@@ -1,10 +1,13 @@
 // One sink for one period of ownership and one configuration. It runs a copier per partition and stores their cursors.
+// The copiers of a paused sink send nothing, but still account for its positions and undelivered records.
 
 import type {
   Hub,
   Partition,
+  SinkDismissal,
   SinkGivenUpRecord,
   SinkHold,
+  SinkLosses,
   SinkOptions,
   SinkPosition,
   Timer,
@@ -48,6 +51,7 @@ const NOT_OWNER = 'This node cannot confirm that it still owns the sink.';
 
 export class RunningSink {
   readonly options: SinkOptions;
+  readonly pausedAtMs: number | undefined;
   readonly #parts: RunningSinkParts;
   readonly #epoch: number | undefined;
   /** Ends waits and prevents new writes. */
@@ -73,6 +77,7 @@ export class RunningSink {
     const { hub, options, table } = parts;
     this.#parts = parts;
     this.options = options;
+    this.pausedAtMs = table.pausedAtMs(options.name);
     this.#epoch = table.epochOf(options.name);
     this.#stopping = new Cancellation(hub.clock);
     this.#aborting = new Cancellation(hub.clock);
@@ -132,11 +137,12 @@ export class RunningSink {
     for (const partition of partitions) this.#copiers.get(partition)?.copier.release();
   }
 
-  undelivered(): { readonly givenUp: number; readonly due: number; readonly lost: number } {
+  undelivered(): SinkLosses & { readonly givenUp: number; readonly due: number } {
     const copiers = [...this.#copiers.values()].map(({ copier }) => copier);
     const due = sum(copiers, ({ undelivered }) => undelivered.dueCount);
     const givenUp = sum(copiers, ({ undelivered }) => undelivered.size) - due;
-    return { givenUp, due, lost: sum(copiers, ({ lostCount }) => lostCount) };
+    const deadLetters = sum(copiers, ({ undelivered }) => undelivered.deadLetterCount);
+    return { givenUp, due, deadLetters, lost: sum(copiers, ({ lostCount }) => lostCount) };
   }
 
   givenUp(partition: Partition): SinkGivenUpRecord[] {
@@ -154,8 +160,19 @@ export class RunningSink {
   }
 
   /** Resolves and throws like {@link redrive}. */
-  async dismiss(partitions: readonly Partition[]): Promise<number> {
-    const count = sum(partitions, (partition) => this.#copiers.get(partition)?.copier.dismiss() ?? 0);
+  async dismiss(partitions: readonly Partition[], only?: SinkDismissal): Promise<number> {
+    let { lost, deadLetters } = only ?? this.undelivered();
+    let count = 0;
+    for (const log of partitions) {
+      const records = only?.records.filter(
+        ({ topic, partition }) => partition === log.partition && topic === log.topic,
+      );
+      const forgotten = this.#copiers.get(log)?.copier.dismiss({ lost, deadLetters }, records);
+      if (forgotten === undefined) continue;
+      lost -= forgotten.lost;
+      deadLetters -= forgotten.deadLetters;
+      count += forgotten.lost + forgotten.deadLetters + forgotten.givenUp;
+    }
     await this.#storing.run();
     return count;
   }
@@ -195,6 +212,7 @@ export class RunningSink {
       reader: new RecordReader(hub, options, services, writer),
       attempts: this.#attempts,
       stopping: this.#stopping,
+      isPaused: this.pausedAtMs !== undefined,
       call: (work) => this.#call(work),
       confirmOwner: async () => {
         if (!(await this.#parts.table.confirm(options.name))) throw new Error(NOT_OWNER);
@@ -208,13 +226,15 @@ export class RunningSink {
       onMoved: (copier) => this.#scheduleStore(copier),
       storeCursors: () => this.#storing.run(),
     };
-    status.enter('running');
-    hub.log.info('sink-started', { sink: options.name, url: options.target.displayUrl });
+    status.enter(context.isPaused ? 'paused' : 'running', this.pausedAtMs);
+    const fields = { sink: options.name, url: options.target.displayUrl };
+    if (context.isPaused) hub.log.info('sink-paused', fields);
+    else hub.log.info('sink-started', fields);
     this.#stopListening = hub.topics.onChange(({ kind, topic }) => {
       if (kind !== 'deleted' && isSource(options, topic)) this.#copy(context, topic.partitions);
     });
     this.#copy(context, sourcePartitions(hub, options));
-    if (writer.cursors !== undefined)
+    if (writer.cursors !== undefined && !context.isPaused)
       void watchCursors(context, writer.cursors, () =>
         [...this.#copiers.values()].map(({ copier }) => copier),
       );

@@ -3,14 +3,16 @@
 import type { Hub, Partition, SinkView } from '../../../protocols/port/index.ts';
 import { countOffsets } from '../../../protocols/records/lag.ts';
 
+type Phase = Exclude<SinkView['state'], 'retrying'>;
+
 export class SinkStatus {
   readonly counters = { written: 0, deadLettered: 0, skipped: 0, lost: 0, looped: 0, failures: 0 };
-  lastDeadLetterAtMs: number | undefined;
+  readonly #countsSinceMs: number;
   readonly #hub: Pick<Hub, 'clock' | 'log'>;
   readonly #sink: string;
   /** The current error of each failing activity, such as a partition, oldest first. */
   readonly #errors = new Map<object, string>();
-  #phase: 'waiting' | 'starting' | 'running' = 'waiting';
+  #phase: Phase = 'waiting';
   #sinceMs: number;
   #lastError: SinkView['lastError'] = null;
   #lastRejection: SinkView['lastRejection'] = null;
@@ -18,7 +20,7 @@ export class SinkStatus {
   constructor(hub: Pick<Hub, 'clock' | 'log'>, sink: string) {
     this.#hub = hub;
     this.#sink = sink;
-    this.#sinceMs = hub.clock.now();
+    this.#countsSinceMs = this.#sinceMs = hub.clock.now();
   }
 
   get view() {
@@ -28,15 +30,16 @@ export class SinkStatus {
       sinceMs: this.#sinceMs,
       error,
       ...this.counters,
+      countsSinceMs: this.#countsSinceMs,
       lastError: this.#lastError,
       lastRejection: this.#lastRejection,
     };
   }
 
-  enter(phase: 'waiting' | 'starting' | 'running'): void {
+  enter(phase: Phase, sinceMs = this.#hub.clock.now()): void {
     this.#errors.clear();
     this.#phase = phase;
-    this.#sinceMs = this.#hub.clock.now();
+    this.#sinceMs = sinceMs;
   }
 
   fail(activity: object, message: string, partition?: Partition): void {
@@ -73,7 +76,6 @@ export class SinkStatus {
     const position = { topic, partition, offset };
     this.counters[deadLetterTopic === undefined ? 'skipped' : 'deadLettered']++;
     this.#lastRejection = { ...position, reason, atMs: this.#hub.clock.now() };
-    if (deadLetterTopic !== undefined) this.lastDeadLetterAtMs = this.#lastRejection.atMs;
     this.#hub.log.warn('sink-record-rejected', {
       sink: this.#sink,
       ...position,

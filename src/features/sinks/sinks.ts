@@ -6,6 +6,7 @@ import type {
   MetricSink,
   Partition,
   SinkAdmin,
+  SinkDismissal,
   SinkGivenUpRecord,
   SinkHold,
   SinkOptions,
@@ -21,7 +22,7 @@ import { deadLetterProblem } from './dead-letters.ts';
 import { errorText } from './error-text.ts';
 import { RunningSink, type SinkServices } from './running-sink.ts';
 import { SinkStatus } from './sink-status.ts';
-import { sourcePartitions } from './sources.ts';
+import { sourcePartitions, unmatchedPatterns } from './sources.ts';
 import { testTarget } from './target-test.ts';
 
 const IS_DECLARED_METHOD = 'sinks/is-declared';
@@ -91,7 +92,12 @@ export class Sinks implements SinkAdmin {
       const { name, target, topics } = options;
       const { view } = status;
       const positions = this.positions(name);
-      const { givenUp, due, lost } = this.undelivered(name);
+      const {
+        givenUp = 0,
+        due = 0,
+        lost = 0,
+        deadLetters = 0,
+      } = this.#running.get(name)?.undelivered() ?? {};
       const isWaiting = view.state === 'waiting';
       return {
         name,
@@ -103,7 +109,10 @@ export class Sinks implements SinkAdmin {
         // The counters start at 0 on each node, but the stored records are still undelivered.
         skipped: Math.max(view.skipped, givenUp),
         lost: Math.max(view.lost, lost),
+        deadLettered: Math.max(view.deadLettered, deadLetters),
         givenUp,
+        undismissed: { lost, deadLetters },
+        unmatchedTopics: isWaiting ? [] : unmatchedPatterns(this.#hub, options),
         error: isWaiting ? this.#waitingReason(name) : view.error,
         partitions: (positions ?? sourcePartitions(this.#hub, options)).length,
         held: this.holds(name).reduce((held, { records }) => held + records, 0),
@@ -130,10 +139,6 @@ export class Sinks implements SinkAdmin {
     return result.failed === undefined ? result.reply : result.failed !== 'unknown-method';
   }
 
-  lastDeadLetterAtMs(name: string): number | undefined {
-    return this.#configured.get(name)?.status.lastDeadLetterAtMs;
-  }
-
   positions(name: string): readonly SinkPosition[] | undefined {
     return this.#running.get(name)?.positions();
   }
@@ -146,10 +151,6 @@ export class Sinks implements SinkAdmin {
     this.#running.get(name)?.release(partitions);
   }
 
-  undelivered(name: string): ReturnType<RunningSink['undelivered']> {
-    return this.#running.get(name)?.undelivered() ?? { givenUp: 0, due: 0, lost: 0 };
-  }
-
   givenUp(name: string, partition: Partition): readonly SinkGivenUpRecord[] {
     return this.#running.get(name)?.givenUp(partition) ?? [];
   }
@@ -158,11 +159,18 @@ export class Sinks implements SinkAdmin {
     return this.#change(name, (sink) => sink.redrive(partitions, countMax));
   }
 
-  dismiss(name: string, partitions: readonly Partition[]): Promise<number | string> {
-    return this.#change(name, (sink) => sink.dismiss(partitions));
+  dismiss(name: string, partitions: readonly Partition[], only?: SinkDismissal): Promise<number | string> {
+    return this.#change(name, (sink) => sink.dismiss(partitions, only));
   }
 
-  #change(name: string, change: (sink: RunningSink) => Promise<number>): Promise<number | string> {
+  setPaused(name: string, isPaused: boolean): Promise<string | undefined> {
+    return this.#change(name, async () => {
+      await this.#table!.setPaused(name, isPaused).finally(() => this.#reconcile(name));
+      return undefined;
+    });
+  }
+
+  #change<Result>(name: string, change: (sink: RunningSink) => Promise<Result>): Promise<Result | string> {
     return this.#changes.run(name, async () => {
       const sink = this.#running.get(name);
       return sink?.isOwner ? change(sink).catch((error: Error) => error.message) : NOT_RUNNING;
@@ -228,6 +236,7 @@ export class Sinks implements SinkAdmin {
     for (const view of this.list()) {
       const sink = view.name;
       metrics.add('sink_up', Number(view.state === 'running'), { sink });
+      metrics.add('sink_paused', Number(view.state === 'paused'), { sink });
       metrics.add('sink_lag', view.lag ?? 0, { sink });
       metrics.add('sink_held_records', view.held, { sink });
       metrics.add('sink_given_up_records', view.givenUp ?? 0, { sink });
@@ -235,7 +244,7 @@ export class Sinks implements SinkAdmin {
       const { counters } = this.#configured.get(sink)!.status;
       const results = {
         written: view.written,
-        dead_lettered: view.deadLettered,
+        dead_lettered: counters.deadLettered,
         skipped: counters.skipped,
         lost: counters.lost,
         looped: view.looped,
@@ -246,11 +255,12 @@ export class Sinks implements SinkAdmin {
   }
 
   #resetCursor(name: string, partition: Partition, offset: number): Cursor {
-    const { start, lost = 0 } = this.#table!.cursorOf(name, partition) ?? {};
+    const { start, lost = 0, deadLetters } = this.#table!.cursorOf(name, partition) ?? {};
     return {
       offset,
       ...(start !== undefined && { start: Math.min(start, offset) }),
       ...(lost > 0 && { lost }),
+      ...(deadLetters !== undefined && { deadLetters }),
       isReset: true,
     };
   }
@@ -272,7 +282,8 @@ export class Sinks implements SinkAdmin {
   async #reconcile(name: string): Promise<void> {
     const running = this.#running.get(name);
     if (running !== undefined) {
-      if (running.isOwner && isDeepStrictEqual(running.options, this.#wanted(name)?.options)) return;
+      const isCurrent = running.isOwner && running.pausedAtMs === this.#table!.pausedAtMs(name);
+      if (isCurrent && isDeepStrictEqual(running.options, this.#wanted(name)?.options)) return;
       await this.#stop(name);
     }
     const wanted = this.#wanted(name);

@@ -11,6 +11,12 @@ export function sourcePartitions(hub: Hub, sink: SinkOptions): Partition[] {
   return hub.topics.list().flatMap((topic) => (isSource(sink, topic) ? topic.partitions : []));
 }
 
+/** The names and prefixes that select no topic, and may be misspelt. */
+export function unmatchedPatterns(hub: Hub, sink: SinkOptions): string[] {
+  const sources = hub.topics.list().filter((topic) => isSource(sink, topic));
+  return sink.topics.filter((pattern) => !sources.some(({ name }) => matchesAny([pattern], name)));
+}
+
 export function matchesAny(patterns: readonly string[], name: string): boolean {
   return patterns.some((pattern) =>
     pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern,

@@ -1,5 +1,5 @@
 // The records of one partition that a sink has not delivered: those that it gave up without a dead-letter topic, which
-// the log still has, and a count of those that are gone. A given-up record is always below the sink's cursor.
+// the log still has, and counts of the others. A given-up record is always below the sink's cursor.
 import { GivenUp, type GivenUpRecord } from '../queues/given-up.ts';
 import type { StoredRun } from '../queues/lane.ts';
 
@@ -13,6 +13,7 @@ const REASON_LENGTH_MAX = 200;
 export class Undelivered {
   /** See `Cursor.lost`. */
   lostCount: number;
+  deadLetterCount: number;
   readonly #records: GivenUp<string>;
   /** In the order in which they are sent. */
   #due: Set<number>;
@@ -21,8 +22,9 @@ export class Undelivered {
   #startOffset = 0;
   readonly #changedPages = new Set<number>();
 
-  constructor(runs: GivenUpRuns, lostCount: number) {
+  constructor(runs: GivenUpRuns, lostCount: number, deadLetterCount = 0) {
     this.lostCount = lostCount;
+    this.deadLetterCount = deadLetterCount;
     this.#records = new GivenUp(runs, () => this.lostCount++);
     this.#due = this.#findDue();
     this.#endOffset = (this.#records.list().at(-1)?.offset ?? -1) + 1;
@@ -70,11 +72,11 @@ export class Undelivered {
     if (this.#records.delete(offset) && as === 'lost') this.lostCount++;
   }
 
-  /** Forgets the records that are not due, and returns their number. */
-  dismiss(): number {
-    const records = this.list();
-    for (const { offset } of records) this.#records.delete(offset);
-    return records.length;
+  /** Forgets those of the records that are not due, and returns their number. */
+  dismiss(records: readonly { readonly offset: number }[] = this.list()): number {
+    let count = 0;
+    for (const { offset } of records) if (!this.#due.has(offset) && this.#records.delete(offset)) count++;
+    return count;
   }
 
   /** Counts the records that the log no longer has as lost. Returns whether there were any. */

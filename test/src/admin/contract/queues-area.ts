@@ -50,6 +50,13 @@ export const queuesArea: Area = {
         rejected(`${PATH}/hidden/given-up`, 403, 'forbidden'),
       ],
     },
+    [`POST ${PATH}/{queue}/given-up:dismiss`]: {
+      valid: [{ path: `${PATH}/working/given-up:dismiss`, body: { lost: 1 } }],
+      invalid: [
+        { ...rejected(`${PATH}/none/given-up:dismiss`, 404, 'not_found'), body: {} },
+        { ...rejected(`${PATH}/hidden/given-up:dismiss`, 403, 'forbidden'), body: {} },
+      ],
+    },
     [`POST ${PATH}/{queue}/dead-letters:redrive`]: {
       valid: [`${PATH}/working/dead-letters:redrive`, `${PATH}/working/dead-letters:redrive?limit=1`],
       invalid: [

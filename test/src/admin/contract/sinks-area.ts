@@ -34,6 +34,18 @@ export const sinksArea: Area = {
       valid: [`${PATH}/hook/given-up`],
       invalid: [rejected(`${PATH}/none/given-up`, 404, 'not_found', 'sink')],
     },
+    [`POST ${PATH}/{sink}/given-up:dismiss`]: {
+      valid: [{ path: `${PATH}/hook/given-up:dismiss`, body: { lost: 1 } }],
+      invalid: [{ ...rejected(`${PATH}/none/given-up:dismiss`, 404, 'not_found', 'sink'), body: {} }],
+    },
+    [`POST ${PATH}/{sink}:pause`]: {
+      valid: [`${PATH}/hook:pause`],
+      invalid: [rejected(`${PATH}/none:pause`, 404, 'not_found', 'sink')],
+    },
+    [`POST ${PATH}/{sink}:resume`]: {
+      valid: [`${PATH}/hook:resume`],
+      invalid: [rejected(`${PATH}/none:resume`, 404, 'not_found', 'sink')],
+    },
     [`POST ${PATH}/{sink}:redrive`]: {
       valid: [`${PATH}/hook:redrive`, `${PATH}/hook:redrive?limit=1`],
       invalid: [rejected(`${PATH}/none:redrive`, 404, 'not_found', 'sink')],

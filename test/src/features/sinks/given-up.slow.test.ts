@@ -19,6 +19,15 @@ const problemsOf = (hub: TestHub) => get(hub, '/api/v1/problems');
 const command = async ({ adminUrl }: TestHub, line: string) =>
   (await captureCommand(line, '', { environment: { POLYLOG_ADMIN: adminUrl } })).out;
 
+async function dismiss({ adminUrl }: TestHub, body: object) {
+  const request = {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(body),
+  };
+  return (await fetch(`${adminUrl}/api/v1/sinks/out/given-up:dismiss`, request)).json();
+}
+
 async function startTarget() {
   const endpoint = await SinkEndpoint.start();
   onTestFinished(() => endpoint.close());
@@ -84,9 +93,24 @@ it('writes the rejected records to no topic, so that subscribers get no copy', a
   expect(topics.map(({ name, partitions }) => [name, partitions[0]!.highWatermark])).toEqual([['plant', 5]]);
 });
 
-it('remembers nothing beside a dead-letter topic', async () => {
+it('reports dead letters instead, across a restart, until they are dismissed', async () => {
   const node = await withRejects('dead_letter_topic = "dead"');
+  await node.restart();
   await node.until({ deadLettered: 2, givenUp: 0 });
+  expect(await dismiss(node.hub, { deadLetters: 1 })).toEqual({ count: 1 });
+  expect(await command(node.hub, 'status')).toContain('1 dead-lettered');
+  await command(node.hub, 'sinks dismiss out');
+  expect(await problemsOf(node.hub)).not.toContain('sink-dropping');
+});
+
+it('dismisses only the named records', async () => {
+  const node = await withRejects();
+  expect(await dismiss(node.hub, { records: [{ topic: 'plant', partition: 0, offset: 3 }] })).toEqual({
+    count: 1,
+  });
+  await node.restart();
+  await node.until({ givenUp: 1 });
+  expect(await command(node.hub, 'sinks given-up out')).toMatch(/plant +0 +1 /);
 });
 
 it('counts a given-up record that is deleted as lost, until it is dismissed', async () => {

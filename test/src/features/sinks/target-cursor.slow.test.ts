@@ -195,9 +195,9 @@ it('reports deleted records while the target is down, until they are dismissed',
   await start('deleted', ['a', 'b', 'c'], { isDown: true });
   const { partitions } = node.broker.hub.topics.get('deleted')!;
   await partitions[0]!.deleteRecords(2);
-  expect(sinks.undelivered('deleted')).toMatchObject({ lost: 2 });
+  expect(sinks.list()[0]!.undismissed).toMatchObject({ lost: 2 });
   expect(await sinks.dismiss('deleted', partitions)).toBe(2);
   target.isDown = false;
   await untilTarget(3, ['c']);
-  expect(sinks.undelivered('deleted')).toMatchObject({ lost: 0 });
+  expect(sinks.list()[0]!.undismissed).toMatchObject({ lost: 0 });
 });
