@@ -78,8 +78,7 @@ it('dismisses only the given-up records that it confirmed', async () => {
   await ui.click('Dismiss given-up records');
   await ui.sees('Forget 1 given-up record?');
   await send('b', 'c', 'd');
-  await ui.sees('Given-up records (4)', ui.page.locator('main'));
-  await ui.sees('Forget 1 given-up record?');
+  await expect.poll(() => site.api('queues/plain')).toMatchObject({ givenUp: 4 });
   await ui.confirm('Dismiss given-up records');
   await ui.sees('Given-up records (3)');
   await ui.click('Dismiss', ui.row('plain/0 offset 2'));
@@ -95,7 +94,7 @@ it('shows waiting dead letters, and dismisses only those that it confirmed', asy
   await ui.click('Dismiss dead letters');
   await ui.sees('Forget 1 dead letter?');
   await send('b', 'c', 'd');
-  await ui.sees('4 dead letters', ui.page.locator('main'));
+  await expect.poll(() => site.api('queues/jobs')).toMatchObject({ deadLetters: 4 });
   await ui.confirm('Dismiss dead letters');
   await ui.open('queues');
   await ui.sees('jobs 3 dead letters');

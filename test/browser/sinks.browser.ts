@@ -57,7 +57,6 @@ it('pauses and resumes the sink', async () => {
   await site.api('topics/orders/records', { value: 'second' });
   await ui.sees('paused');
   await ui.click('Resume');
-  await ui.sees('Continue with 1 waiting record?');
   expect(endpoint.values).toEqual(['first']);
   await ui.confirm('Resume');
   await vi.waitFor(() => expect(endpoint.values).toEqual(['first', 'second']), 15_000);

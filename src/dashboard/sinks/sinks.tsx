@@ -72,7 +72,7 @@ const COLUMNS: Column<Sink>[] = [
   { title: '', cell: (sink) => <Actions {...sink} /> },
 ];
 
-function Actions({ name, state, lag, held = 0 }: Sink) {
+function Actions({ name, state, held = 0 }: Sink) {
   const url = path`sinks/${name}`;
   return (
     <>
@@ -94,7 +94,7 @@ function Actions({ name, state, lag, held = 0 }: Sink) {
           kind="quiet"
           onConfirm={() => send('POST', `${url}:resume`)}
         >
-          Continue with {plural(lag ?? 0, 'waiting record')}?
+          The sink continues with the records that have waited.
         </Confirm>
       ) : (
         <Confirm

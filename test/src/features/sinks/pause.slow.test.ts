@@ -1,8 +1,7 @@
 // Sinks that send nothing, because they are paused or have no topic.
-import { readFileSync } from 'node:fs';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { writePlainRecord } from '../../../../protocols/writes/plain-record.ts';
 import { SkippingClock } from '../../../helpers/clocks.ts';
 import { startCluster } from '../../../helpers/cluster.ts';
 import { startHub } from '../../../helpers/hub.ts';
@@ -47,10 +46,11 @@ it('keeps a pause and the given-up records through kill -9 and a restore, and th
   expect(await command(hub, 'status')).toContain('sink "out" is paused, with a lag of 2.');
   expect(await (await fetch(`${hub.adminUrl}/metrics`)).text()).toContain('sink_paused{sink="out"} 1');
   const [archive, restored] = [join(path, 'hub.tar'), join(path, 'restored')];
-  await command(hub, `backup ${archive}`);
+  const saved = await command(hub, `backup ${archive}`);
   await hub.stop();
 
-  await captureCommand(`restore ${archive} ${join(restored, 'data')}`);
+  mkdirSync(restored);
+  expect(saved + (await command(hub, `restore ${archive} ${join(restored, 'data')}`))).toMatch(/restored/i);
   hub = await startHubProcess(restored, SMALL + toml);
   await untilListed(/paused +\d+ +2 +0 +0 +1 /);
   expect(endpoint.values).toEqual(['a']);
@@ -91,20 +91,17 @@ it('deletes the pause with the cursors', async () => {
 
 it('reads the stored form of a pause and of undelivered records', async () => {
   const { path, toml } = await setUp();
-  let node = await startHub(path, SMALL + toml);
+  let node = await startHub(path, SMALL);
   onTestFinished(() => node.stop());
   const { hub } = node.broker;
   await publish(hub, 'plant', ['a', 'b', 'c', 'd']);
-  await reloadSinks(node.broker, '');
-  await eventually(async () => expect(await node.broker.sinks!.delete('out')).toBe('deleted'));
   const fixture = readFileSync(new URL('../../../fixtures/sink-cursors-2.txt', import.meta.url), 'utf8');
-  for (const line of fixture.replaceAll('TOPIC_ID', hub.topics.get('plant')!.topicId).trim().split('\n')) {
-    const [key, value] = line.split('\t').map((text) => Buffer.from(text));
-    const record = { key: key!, value: value!, headers: [] };
-    await hub.publish(hub.topics.partition('__sink_cursors', 0)!, (writer) =>
-      writePlainRecord(writer, Date.now(), record, null),
-    );
-  }
+  const lines = fixture.replaceAll('TOPIC_ID', hub.topics.get('plant')!.topicId).trim().split('\n');
+  const records = lines
+    .map((line) => line.split('\t').map((text) => Buffer.from(text)))
+    .map(([key, value]) => ({ key: key!, value: value! }));
+  const table = await hub.stateTable({ topic: '__sink_cursors', apply() {}, onState() {} });
+  expect(await table.write(0, records)).toBeUndefined();
   await node.stop();
   node = await startHub(path, SMALL + toml);
   const undismissed = { lost: 2, deadLetters: 1 };
