@@ -393,6 +393,7 @@ export const METRICS = {
     'Records that a queue gave up without a dead-letter topic, and can send back',
     'queue',
   ),
+  queue_dead_letters: gauge('Dead letters of a queue that were neither sent back nor dismissed', 'queue'),
   queue_lost_records: gauge(
     'Records that a queue lost to retention or a limit, until they are dismissed',
     'queue',

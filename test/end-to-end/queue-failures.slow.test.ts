@@ -89,6 +89,9 @@ test("a queue's own dead letters are a problem until they are sent back or dismi
   );
   await hub.restart();
   expect(await run('status')).toContain('queue g: dead letters of failed jobs: 3.');
+  expect(await (await fetch(`${hub.current().adminUrl}/metrics`)).text()).toContain(
+    'queue_dead_letters{queue="g"} 3',
+  );
   expect(await run('queues dismiss g')).toBe('Records dismissed: 0.\n');
   expect(await run('queues redrive g')).toBe('Records sent back: 3.\n');
   expect(await run('queues dismiss other --dead-letters')).toBe('Records dismissed: 2.\n');

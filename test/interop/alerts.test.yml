@@ -25,6 +25,8 @@ tests:
       - { series: 'polylog_sink_up{job="edge",instance="two",sink="healthy"}', values: "0+0x20" }
       - { series: 'polylog_sink_up{job="edge",instance="one",sink="failing"}', values: "1 0+0x19" }
       - { series: 'polylog_sink_up{job="edge",instance="two",sink="failing"}', values: "0+0x20" }
+      - { series: 'polylog_sink_up{job="edge",instance="one",sink="paused"}', values: "0+0x20" }
+      - { series: 'polylog_sink_paused{job="edge",instance="one",sink="paused"}', values: "1+0x20" }
       - {
           series: 'polylog_sink_records_total{job="edge",instance="one",sink="failing",result="lost"}',
           values: "0+0x15 9+0x4",

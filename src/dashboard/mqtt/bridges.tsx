@@ -1,13 +1,14 @@
 import { type BridgeCondition, bridgeState } from '../../admin/forwarder-states.ts';
 import { path } from '../api/client.ts';
 import { ResetCursors } from '../consumers/reset-offsets.tsx';
-import { formatCount, formatQueued, formatTime } from '../format/numbers.ts';
+import { formatCount, formatQueued } from '../format/numbers.ts';
 import { link } from '../state/route.ts';
 import { Action } from '../ui/dialog.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
+import { Time } from '../ui/time.tsx';
 
 const TONES = {
   connecting: undefined,
@@ -57,7 +58,7 @@ const COLUMNS: Column<Bridge>[] = [
       </>
     ),
   },
-  { title: 'Since', class: 'optional muted', cell: (bridge) => formatTime(bridge.sinceMs) },
+  { title: 'Since', class: 'optional muted', cell: (bridge) => <Time ms={bridge.sinceMs} /> },
   { title: 'Queued', class: 'number', cell: (bridge) => formatQueued(bridge) },
   { title: 'Sent', class: 'number optional', cell: (bridge) => formatCount(bridge.sent) },
   { title: 'Received', class: 'number optional', cell: (bridge) => formatCount(bridge.received) },

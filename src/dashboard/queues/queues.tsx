@@ -1,9 +1,10 @@
-import { formatCount, formatTime } from '../format/numbers.ts';
+import { formatCount } from '../format/numbers.ts';
 import { link, useParams } from '../state/route.ts';
 import { Card, PageHeader } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
+import { Time } from '../ui/time.tsx';
 import { QueueBadge, QueueDetail, type QueueSummary } from './queue-detail.tsx';
 
 const COLUMNS: Column<QueueSummary>[] = [
@@ -22,7 +23,7 @@ const COLUMNS: Column<QueueSummary>[] = [
   {
     title: 'Oldest record',
     class: 'optional',
-    cell: ({ oldestTimestampMs }) => formatTime(oldestTimestampMs),
+    cell: ({ oldestTimestampMs }) => <Time ms={oldestTimestampMs} />,
   },
   { title: 'Kafka members', class: 'number optional', cell: ({ kafkaMembers }) => formatCount(kafkaMembers) },
   { title: 'MQTT members', class: 'number optional', cell: ({ mqttMembers }) => formatCount(mqttMembers) },

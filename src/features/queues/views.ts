@@ -184,6 +184,7 @@ export function collectQueue(summary: QueueSummary, nowMs: number, sink: MetricS
   sink.add('queue_in_flight_records', summary.inFlight, labels);
   sink.add('queue_waiting_records', summary.waiting, labels);
   sink.add('queue_given_up_records', summary.givenUp, labels);
+  sink.add('queue_dead_letters', summary.deadLetters ?? 0, labels);
   sink.add('queue_lost_records', summary.lost ?? 0, labels);
   sink.add(
     'queue_oldest_record_seconds',
