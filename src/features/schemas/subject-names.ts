@@ -22,6 +22,11 @@ export function possibleTopics(subject: string): string[] {
   return names;
 }
 
+/** Whether a subject is named after a file. Records never use such a schema directly, but through one that imports it. */
+export function isFileSubject(subject: string): boolean {
+  return FILE_NAME.test(subject) || subject.includes('/');
+}
+
 /** Whether `polylog.schema.subject.strategy=topic-record-name` accepts the subject's schemas for values of the topic. */
 export function isValueSubject(subject: string, topic: string, topics: Topics): boolean {
   return !subject.endsWith('-key') && possibleTopics(subject).find((name) => topics.get(name)) === topic;

@@ -7,6 +7,8 @@ export const REFERENCES_MAX = 100;
 export const SUBJECT_LENGTH_MAX = 512;
 /** Includes soft-deleted versions. A subject is deleted in one batch. */
 export const SUBJECT_VERSIONS_MAX = 1000;
+/** The latest further authors of a version. The earlier ones have long had a schema that refers to it. */
+export const COAUTHORS_MAX = 100;
 export const ID_MAX = 2 ** 31 - 1;
 
 export const TOTAL_LIMITS = {

@@ -2,7 +2,7 @@
 
 import type { Owner } from '../../../../protocols/access/owners.ts';
 import { RegistryError } from './errors.ts';
-import { ID_MAX, type Resource, SUBJECT_VERSIONS_MAX } from './limits.ts';
+import { COAUTHORS_MAX, ID_MAX, type Resource, SUBJECT_VERSIONS_MAX } from './limits.ts';
 import {
   type Change,
   formatGuid,
@@ -110,6 +110,20 @@ export function planVersion(
   return { changes, result: { id, guid, version, isNew: true } };
 }
 
+/** Adds a user to the authors of a version, unless that has been replaced. */
+export function planCoauthor(
+  state: RegistryState,
+  { subject, version, schema }: StoredVersion,
+  user: string,
+): Plan<undefined> {
+  const current = state.version(subject, version);
+  if (current?.schema !== schema || current.coauthors?.includes(user))
+    return { changes: [], result: undefined };
+  const { isDeleted, owner, coauthors = [] } = current;
+  const value = { id: schema.id, isDeleted, owner, coauthors: [...coauthors, user].slice(-COAUTHORS_MAX) };
+  return { changes: [{ key: ['version', subject, version], value }], result: undefined };
+}
+
 /** Keeps the IDs up to `maxId` from new schemas. An import can still use them. */
 export function planReservation({ head }: RegistryState, maxId: number): Plan<number> {
   const changes: Change[] = maxId > head.lastId ? [{ key: ['head'], value: { ...head, lastId: maxId } }] : [];
@@ -143,10 +157,12 @@ export function planRenumbering(
       );
   }
   const result = moved.map(({ version }, index) => ({ from: version, to: last + 1 + index }));
-  const changes = moved.flatMap(({ version, schema: { id }, isDeleted, owner }, index): Change[] => [
-    { key: ['version', subject, result[index]!.to], value: { id, isDeleted, owner } },
-    { key: ['version', subject, version], value: null },
-  ]);
+  const changes = moved.flatMap(
+    ({ version, schema: { id }, isDeleted, owner, coauthors }, index): Change[] => [
+      { key: ['version', subject, result[index]!.to], value: { id, isDeleted, owner, coauthors } },
+      { key: ['version', subject, version], value: null },
+    ],
+  );
   return { changes, result };
 }
 
@@ -213,9 +229,9 @@ function planDeletion(
       );
   }
   const changes = targets.map(
-    ({ version, schema: { id }, owner }): Change => ({
+    ({ version, schema: { id }, owner, coauthors }): Change => ({
       key: ['version', subject, version],
-      value: isPermanent ? null : { id, isDeleted: true, owner },
+      value: isPermanent ? null : { id, isDeleted: true, owner, coauthors },
     }),
   );
   if (!isPermanent) return changes;

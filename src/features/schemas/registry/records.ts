@@ -53,6 +53,8 @@ export interface VersionValue {
   readonly id: number;
   readonly isDeleted: boolean;
   readonly owner: Owner;
+  /** The other users who have submitted the same file. Release 0.10.0 ignores them, and shows files to everyone. */
+  readonly coauthors?: readonly string[] | undefined;
 }
 
 export interface Head {

@@ -74,7 +74,7 @@ function requireReadableReferences(state: RegistryState, access: SubjectAccess, 
     for (const { subject, version } of references) {
       const target = state.version(subject, version);
       if (target !== undefined && checked.has(target)) continue;
-      if (target === undefined || !access.mayReadVersion(state, target)) access.requireRead(subject);
+      if (target === undefined || !access.mayReadVersion(target)) access.requireRead(subject);
       if (target === undefined) continue;
       checked.add(target);
       reached.add(target.schema);

@@ -79,9 +79,8 @@ export class Registry {
   }
 
   mayRead(principal: Principal, id: number): boolean {
-    const { state } = this.store;
-    const schema = state.byId(id);
-    return schema !== undefined && new SubjectAccess(this.#hub, principal).mayReadSchema(state, schema);
+    const schema = this.store.state.byId(id);
+    return schema !== undefined && new SubjectAccess(this.#hub, principal, this.store).mayReadSchema(schema);
   }
 
   async loadReader(id: number): Promise<ValueReader | undefined> {
@@ -214,7 +213,7 @@ export class Registry {
       change: (plan) => this.#change(request, plan),
       run: (name, input) =>
         this.#worker.run({ owner: caller, isAbandoned: () => request.isAbandoned() }, name, input),
-      access: new SubjectAccess(hub, principal),
+      access: new SubjectAccess(hub, principal, this.store),
       owner: ownerOf(hub.access, principal),
       log: hub.log,
       audit: (action, details) => auditChange(hub.log, principal, action, details),

@@ -70,14 +70,10 @@ function byGuid(call: Call, guid: string): StoredSchema {
   return requireReadable(call, call.store.state.byGuid(guid.toLowerCase()), guid);
 }
 
-function requireReadable(
-  { store, access }: Call,
-  schemas: readonly StoredSchema[],
-  name: string,
-): StoredSchema {
+function requireReadable({ access }: Call, schemas: readonly StoredSchema[], name: string): StoredSchema {
   if (schemas[0] === undefined)
     throw new RegistryError('schema-not-found', `Schema ${quote(name)} not found.`);
-  const readable = schemas.find((schema) => access.mayReadSchema(store.state, schema));
+  const readable = schemas.find((schema) => access.mayReadSchema(schema));
   if (readable === undefined) throw access.schemaDenial(schemas[0]);
   return readable;
 }

@@ -44,12 +44,12 @@ function modeOf(state: RegistryState, subject: string, defaultsToGlobal: boolean
 }
 
 function getConfig({ request, store, access }: Call, subject = GLOBAL): object {
-  if (subject !== GLOBAL) access.requireRead(subject);
+  if (subject !== GLOBAL) access.requireAsk(subject);
   return configOf(store.state, subject, flag(request, 'defaultToGlobal'));
 }
 
 function getMode({ request, store, access }: Call, subject = GLOBAL): object {
-  if (subject !== GLOBAL) access.requireRead(subject);
+  if (subject !== GLOBAL) access.requireAsk(subject);
   return modeOf(store.state, subject, flag(request, 'defaultToGlobal'));
 }
 

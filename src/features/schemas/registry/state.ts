@@ -27,6 +27,7 @@ export type StoredSchema = SchemaValue &
 export interface StoredVersion extends SubjectVersion {
   readonly schema: StoredSchema;
   readonly owner: Owner;
+  readonly coauthors?: VersionValue['coauthors'];
 }
 
 /** Groups items by key, in order of insertion. */
@@ -175,7 +176,8 @@ export class RegistryState {
     // If compaction has removed the schema, this version's tombstone follows.
     const schema = value === null ? undefined : this.#schemas.get(value.id);
     if (value !== null && schema !== undefined) {
-      const stored = { subject, version, schema, isDeleted: value.isDeleted, owner: value.owner };
+      const { isDeleted, owner, coauthors } = value;
+      const stored = { subject, version, schema, isDeleted, owner, coauthors };
       after.splice(after.findLastIndex((other) => other.version < version) + 1, 0, stored);
       this.#uses.add(schema.id, stored);
       this.shares.versions.take(stored.owner);

@@ -1,10 +1,11 @@
 // Applies the access rules of topics to subjects.
 
 import type { Hub, Operation, Principal } from '../../../../protocols/port/index.ts';
-import { possibleTopics } from '../subject-names.ts';
+import { isFileSubject, possibleTopics } from '../subject-names.ts';
 import { RegistryError } from './errors.ts';
 import { GLOBAL } from './records.ts';
-import type { RegistryState, StoredSchema, StoredVersion } from './state.ts';
+import type { StoredSchema, StoredVersion } from './state.ts';
+import type { RegistryStore } from './store.ts';
 
 type Resource = readonly [kind: 'topic' | 'cluster', name: string];
 type AccessHub = Pick<Hub, 'access' | 'rules' | 'topics' | 'settings'>;
@@ -15,8 +16,10 @@ const CLUSTER: Resource = ['cluster', 'kafka-cluster'];
 export class SubjectAccess {
   readonly #hub: AccessHub;
   readonly #principal: Principal;
+  readonly #store: Pick<RegistryStore, 'state'>;
 
-  constructor(hub: AccessHub, principal: Principal) {
+  constructor(hub: AccessHub, principal: Principal, store: Pick<RegistryStore, 'state'>) {
+    this.#store = store;
     this.#hub = hub;
     this.#principal = principal;
   }
@@ -25,7 +28,16 @@ export class SubjectAccess {
     return !this.#hub.access.enforced || this.#obstacle(operation, subject) === undefined;
   }
 
+  /** An imported file is readable only by its authors and by the readers of its referrers. */
   mayRead(subject: string): boolean {
+    if (!this.mayAsk(subject)) return false;
+    if (!this.#isFile(subject) || this.allows('describe', subject)) return true;
+    const versions = this.#store.state.versions(subject);
+    return versions.length === 0 || this.#mayReadThroughFiles(versions);
+  }
+
+  /** Whether the principal may read the subject's settings, and ask whether it has a given schema. */
+  mayAsk(subject: string): boolean {
     if (this.allows('describe', subject) || this.#mayShare('describe', subject, ['read', 'write']))
       return true;
     // The consumers of any bound topic need the schema. A binding without one topic may concern any user.
@@ -82,12 +94,12 @@ export class SubjectAccess {
   }
 
   /** A reader of a schema also needs the versions that it refers to. */
-  mayReadVersion(state: RegistryState, version: StoredVersion): boolean {
-    return this.#mayReadAny(state, [version]);
+  mayReadVersion(version: StoredVersion): boolean {
+    return this.#mayReadAny([version]);
   }
 
-  mayReadSchema(state: RegistryState, schema: StoredSchema): boolean {
-    return !this.#hub.access.enforced || this.#mayReadAny(state, state.usesOf(schema.id));
+  mayReadSchema(schema: StoredSchema): boolean {
+    return !this.#hub.access.enforced || this.#mayReadAny(this.#store.state.usesOf(schema.id));
   }
 
   /** @throws RegistryError `forbidden` */
@@ -98,6 +110,11 @@ export class SubjectAccess {
   /** @throws RegistryError `forbidden` */
   requireRead(subject: string): void {
     if (!this.mayRead(subject)) throw this.denial('describe', subject);
+  }
+
+  /** @throws RegistryError `forbidden` */
+  requireAsk(subject: string): void {
+    if (!this.mayAsk(subject)) throw this.denial('describe', subject);
   }
 
   /** Audits a denied request and returns its error. */
@@ -125,14 +142,38 @@ export class SubjectAccess {
     return new RegistryError('forbidden', message);
   }
 
-  /** A deny on a subject ends the search there. Almost anyone may read a shared subject, so it discloses no topic's. */
-  #mayReadAny(state: RegistryState, versions: readonly StoredVersion[]): boolean {
-    if (versions.some(({ subject }) => this.mayRead(subject))) return true;
+  /** Almost anyone may read a shared subject, so it discloses no topic's. */
+  #mayReadAny(versions: readonly StoredVersion[]): boolean {
+    return (
+      versions.some(({ subject }) => this.mayRead(subject)) ||
+      this.#searchReferrers(versions, ({ subject }) => !this.#isShared(subject) && this.mayRead(subject))
+    );
+  }
+
+  /** The search ends at a topic's subject, so that a shared subject which refers to it discloses none of its imports. */
+  #mayReadThroughFiles(versions: readonly StoredVersion[]): boolean {
+    const { name } = this.#principal;
+    const isReadable = ({ subject, owner, coauthors }: StoredVersion): boolean => {
+      if (!this.#isFile(subject)) return this.mayAsk(subject);
+      const isAuthor = owner === name || coauthors?.includes(name) === true;
+      return isAuthor ? this.mayAsk(subject) : this.allows('describe', subject);
+    };
+    return this.#searchReferrers(versions, isReadable, true);
+  }
+
+  /** Tests the versions and all that refer to them, also indirectly. A deny on a subject ends the search there. */
+  #searchReferrers(
+    versions: readonly StoredVersion[],
+    test: (version: StoredVersion) => boolean,
+    endsAtTopics = false,
+  ): boolean {
+    const { state } = this.#store;
     const reached = new Set(versions);
     const referrers = new Set<StoredSchema>();
     for (const version of reached) {
       const { subject } = version;
-      if (!this.#isShared(subject) && this.mayRead(subject)) return true;
+      if (test(version)) return true;
+      if (endsAtTopics && !this.#isShared(subject)) continue;
       if (this.#resources(subject).some((resource) => this.#isDenied('describe', resource))) continue;
       if (this.#deniedTopic('describe', subject) !== undefined) continue;
       for (const referrer of state.referrersOf(version)) {
@@ -192,6 +233,10 @@ export class SubjectAccess {
 
   #isShared(subject: string): boolean {
     return possibleTopics(subject).length === 0 && this.#boundResources(subject).length === 0;
+  }
+
+  #isFile(subject: string): boolean {
+    return isFileSubject(subject) && this.#isShared(subject);
   }
 
   #mayShare(operation: Operation, subject: string, sufficient: readonly Operation[]): boolean {

@@ -4,6 +4,7 @@ import { type Call, type Routes, schemaText, versionBody } from './call.ts';
 import { RegistryError } from './errors.ts';
 import {
   type Imported,
+  planCoauthor,
   planRenumbering,
   planReservation,
   planSubjectDeletion,
@@ -80,7 +81,7 @@ function readableVersion(
 ): StoredVersion {
   const version = readVersion(text);
   const exact = version === 'latest' ? undefined : state.version(subject, version);
-  if (exact === undefined || !access.mayReadVersion(state, exact)) access.requireRead(subject);
+  if (exact === undefined || !access.mayReadVersion(exact)) access.requireRead(subject);
   return requireVersion(state, subject, version, flag(request, 'deleted'));
 }
 
@@ -89,7 +90,7 @@ function listReferrers(call: Call, subject: string, version: string): number[] {
   const referrers = store.state
     .referrersOf(readableVersion(call, subject, version))
     .filter(({ id }) => store.state.usesOf(id).some((use) => isListed(call, use.isDeleted)))
-    .filter((schema) => access.mayReadSchema(store.state, schema));
+    .filter((schema) => access.mayReadSchema(schema));
   return page(
     request,
     referrers.map(({ id }) => id).sort((a, b) => a - b),
@@ -106,8 +107,17 @@ function readCandidate(call: Call, subject: string, isImport = false): Promise<C
   return prepare(call, content, flag(request, 'normalize') || (!isImport && store.state.normalizes(subject)));
 }
 
+/** A user who submits the text of an imported file knows it already, and needs the right to refer to it next. */
+async function noteAuthor(
+  { access, change, owner }: Call,
+  version: StoredVersion | undefined,
+): Promise<void> {
+  if (version !== undefined && owner !== undefined && !access.mayRead(version.subject))
+    await change((state) => planCoauthor(state, version, owner));
+}
+
 async function lookUp(call: Call, subject: string): Promise<object> {
-  call.access.requireRead(subject);
+  call.access.requireAsk(subject);
   const versions = requireVersions(call.store.state, subject, flag(call.request, 'deleted'));
   const found = findVersion(versions, await readCandidate(call, subject));
   if (found === undefined)
@@ -115,6 +125,7 @@ async function lookUp(call: Call, subject: string): Promise<object> {
       'schema-not-found',
       `Subject ${JSON.stringify(subject)} does not have this schema.`,
     );
+  await noteAuthor(call, found);
   return versionBody(found, await schemaText(call, found.schema));
 }
 
@@ -151,6 +162,7 @@ async function addVersion(
     candidate,
     isRepeated ? undefined : imported,
   );
+  await noteAuthor(call, store.state.version(subject, version));
   if (isNew) call.audit(imported ? 'schema-imported' : 'schema-registered', { subject, version, id });
   return { id, guid, version };
 }
@@ -169,9 +181,13 @@ async function renumber({ request, change, access, audit }: Call, subject: strin
 
 async function checkCompatibility(call: Call, subject: string, versionText?: string): Promise<object> {
   const { request, store, access } = call;
-  access.requireRead(subject);
+  access.requireAsk(subject);
   const version = versionText === undefined ? undefined : readVersion(versionText);
   const candidate = await readCandidate(call, subject);
+  // The messages quote the subject's versions.
+  if (!access.mayRead(subject))
+    await noteAuthor(call, findVersion(store.state.versions(subject, false), candidate));
+  access.requireRead(subject);
   const { state } = store;
   const isFirst = version === 'latest' && state.latest(subject) === undefined;
   const versions =

@@ -72,7 +72,7 @@ it('lets any producer create and use a shared subject, but not change that of an
   expect(await outcome('other', route, avro('Money'))).toBe(200);
   expect(await outcome('other', route, avro('Money', 'a?'))).toBe(40301);
   expect(await outcome('producer', route, avro('Money', 'a?'))).toBe(200);
-  expect(await outcome('consumer', 'GET /subjects/common-types.avsc/versions/latest')).toBe(200);
+  expect(await outcome('other', 'GET /subjects/common-types.avsc/versions/latest')).toBe(200);
 });
 
 it('charges a stored change to the producer quota, but not a known schema', async () => {
