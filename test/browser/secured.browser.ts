@@ -38,6 +38,23 @@ it('adds a user and a rule, and explains the decisions', async () => {
   await ui.sees('Denied');
 });
 
+it('refuses a rule with a likely mistake, and reports an unknown user', async () => {
+  await ui.click('Rules');
+  await ui.click('Add rule');
+  await ui.fill({ User: 'acme ', Resource: 'mqtt' });
+  await ui.fill({ Name: 'readings/acme-*/#', read: true });
+  await ui.click('Save');
+  await ui.sees('ends with a space');
+  await ui.fill({ User: 'acme' });
+  await ui.click('Save');
+  await ui.sees('is no wildcard');
+  await ui.fill({ 'Force a literal *': true });
+  await ui.click('Save');
+  await ui.sees('The rule was saved. No user is named "acme".');
+  await ui.page.keyboard.press('Escape');
+  await ui.sees('allow acme read mqtt readings/acme-*/#');
+});
+
 it('signs in with a new token, limited by the rules of its user', async () => {
   await ui.click('Users');
   await ui.click('Tokens', ui.row(HTML));

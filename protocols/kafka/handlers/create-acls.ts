@@ -1,5 +1,6 @@
 // CreateAcls. Each ACL becomes one access rule, which is in effect before the response is sent.
 
+import { createRuleCheck } from '../../access/new-rules.ts';
 import type { AccessRule } from '../../port/index.ts';
 import { type Call, defineApi } from '../api.ts';
 import { CreateAclsRequest, CreateAclsResponse } from '../messages/create-acls.ts';
@@ -16,9 +17,12 @@ export const createAcls = defineApi({
   async handle({ creations }, call): Promise<CreateAclsResponse> {
     const rejection = checkRequest(call, 'alter', creations.length);
     if (rejection !== undefined) return { results: creations.map(() => rejection) };
-    const rules = creations.map((creation) =>
-      ruleOf({ ...creation, patternType: creation.resourcePatternType }),
-    );
+    const mistakesOf = createRuleCheck(call.kafka.hub);
+    const rules = creations.map((creation) => {
+      const rule = ruleOf({ ...creation, patternType: creation.resourcePatternType });
+      if (typeof rule === 'string') return rule;
+      return mistakesOf(rule).find(({ isRefused }) => isRefused)?.message ?? rule;
+    });
     const statuses = await addRules(
       call,
       rules.filter((rule) => typeof rule !== 'string'),

@@ -1,9 +1,11 @@
 // Routes that manage and test access rules.
 import { isIP } from 'node:net';
 import * as z from 'zod';
+import { createRuleCheck } from '../../../protocols/access/new-rules.ts';
 import type { AccessDecision, AccessRuleView, Hub, Principal } from '../../../protocols/port/index.ts';
 import { RULE_OPERATIONS } from '../../config/definitions/access-rule.ts';
 import { isReservedTopicName } from '../../config/definitions/topic-names.ts';
+import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { errorResponses, sourceSchema } from '../http/schemas.ts';
@@ -41,7 +43,13 @@ const ruleSchema = z
   .meta({ id: 'AccessRule', description: 'An access rule.' });
 
 const newRulesSchema = z
-  .strictObject({ rules: z.array(newRuleSchema).min(1).max(RULES_PER_REQUEST_MAX) })
+  .strictObject({
+    rules: z.array(newRuleSchema).min(1).max(RULES_PER_REQUEST_MAX),
+    force: z
+      .boolean()
+      .optional()
+      .meta({ description: 'Accepts `*` in an MQTT filter, as a literal character.' }),
+  })
   .meta({ id: 'NewAccessRules', description: 'Rules to add.' });
 
 const testSchema = z
@@ -65,6 +73,17 @@ const decisionSchema = z
 
 const rulePage = pageSchema(ruleSchema, 'AccessRulePage', 'Access rules.');
 
+const addedRulesSchema = z
+  .strictObject({
+    ...rulePage.shape,
+    warnings: z
+      .array(z.string())
+      .optional()
+      .meta({ description: 'Likely mistakes, such as an unknown user.' }),
+  })
+  .meta({ id: 'AddedAccessRules', description: 'The added rules.' });
+
+export type AddedRules = z.output<typeof addedRulesSchema>;
 export type RuleItem = z.output<typeof ruleSchema>;
 export type DecisionItem = z.output<typeof decisionSchema>;
 
@@ -96,11 +115,23 @@ export function ruleRoutes(server: HttpServer, { hub }: AdminTarget): void {
       summary: 'Add access rules. Adding an existing rule has no effect.',
       tags: ['access'],
       body: newRulesSchema,
-      response: { 201: rulePage, ...errorResponses },
+      response: { 201: addedRulesSchema, ...errorResponses },
     },
     handler: async ({ principal, body }, reply) => {
-      const addedRules = requireSuccess(await hub.rules.add(principal, body.rules));
-      return reply.code(201).send({ items: addedRules.map(ruleItem), next: null });
+      const mistakes = body.rules.map(createRuleCheck(hub, body.force));
+      for (const [index, ofRule] of mistakes.entries()) {
+        const refused = ofRule.find(({ isRefused }) => isRefused);
+        if (refused === undefined) continue;
+        const hint =
+          refused.field === 'name' ? 'if the topic really contains "*", force the rule' : undefined;
+        throw new AdminError('invalid_request', refused.message, {
+          field: `rules.${index}.${refused.field}`,
+          hint,
+        });
+      }
+      const items = requireSuccess(await hub.rules.add(principal, body.rules)).map(ruleItem);
+      const warnings = [...new Set(mistakes.flat().map(({ message }) => message))];
+      return reply.code(201).send({ items, next: null, ...(warnings.length > 0 && { warnings }) });
     },
   });
 

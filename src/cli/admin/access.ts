@@ -1,7 +1,8 @@
 // `polylog access`: manages and tests access rules.
 import { type Command, Option } from 'commander';
 import type { AccessRule } from '../../../protocols/port/index.ts';
-import type { DecisionItem, RuleItem } from '../../admin/security/rules.ts';
+import type { AddedRules, DecisionItem, RuleItem } from '../../admin/security/rules.ts';
+import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { collect } from '../arguments.ts';
 import { CommandError } from '../command-error.ts';
@@ -27,6 +28,7 @@ interface ResourceOptions extends AdminOptions {
   readonly cluster?: true;
   readonly from?: string;
   readonly clientId?: readonly string[];
+  readonly force?: true;
 }
 
 interface ImportOptions extends AdminOptions {
@@ -87,7 +89,7 @@ function addRuleCommand(cli: CommandLine, parent: Command, effect: AccessRule['e
   const command = addAdminCommand(
     parent,
     effect,
-    `add a rule to ${effect} operations; a name ending in * is a prefix`,
+    `add a rule to ${effect} operations; a name ending in * is a prefix, except with --mqtt`,
     [
       `access ${effect} pump7 read,write --mqtt 'plant/7/#'`,
       `access ${effect} billing read --topic orders --topic payments`,
@@ -98,6 +100,7 @@ function addRuleCommand(cli: CommandLine, parent: Command, effect: AccessRule['e
     .argument('<user>', 'a user name, or * for every user')
     .argument('<operations>', `comma-separated: all, ${OPERATIONS}`)
     .option('--from <cidr>', 'apply only to these client addresses')
+    .option('--force', 'accept * in an MQTT filter, as a literal character')
     .action(
       adminAction(cli, async (admin, options: ResourceOptions, user: string, operationList: string) => {
         const operations = operationList.split(',').map((operation) => operation.trim().toLowerCase());
@@ -116,7 +119,9 @@ function addRuleCommand(cli: CommandLine, parent: Command, effect: AccessRule['e
         // `--mqtt a --client-id b` reads like one rule with a condition, and two rules would grant more.
         if (new Set(rules.map(({ kind }) => kind)).size !== 1)
           throw new CommandError(`Specify exactly one of ${RESOURCE_FLAGS}. It can be repeated.`, EXIT.usage);
-        const { items } = await admin.request<{ items: RuleItem[] }>('POST', RULES_PATH, { body: { rules } });
+        const body = { rules, force: options.force };
+        const { items, warnings = [] } = await admin.request<AddedRules>('POST', RULES_PATH, { body });
+        for (const warning of warnings) cli.io.err(`warning: ${escapeControlCharacters(warning)}\n`);
         await printItems(cli.io, options, items, HEADINGS, itemCells);
       }),
     );
@@ -222,9 +227,11 @@ async function importRules(
   if (options.dryRun) return printItems(io, options, rules, RULE_HEADINGS, ruleCells);
   // Deny rules go first, so that an interrupted import never grants more than the file does.
   const orderedRules = ['deny', 'allow'].flatMap((effect) => rules.filter((rule) => rule.effect === effect));
+  // Mosquitto also takes `*` literally.
+  const force = rules.some(({ name }) => name.includes('*')) || undefined;
   for (let start = 0; start < orderedRules.length; start += RULES_PER_REQUEST)
     await admin.request('POST', RULES_PATH, {
-      body: { rules: orderedRules.slice(start, start + RULES_PER_REQUEST) },
+      body: { rules: orderedRules.slice(start, start + RULES_PER_REQUEST), force },
     });
   print(io, options, { imported: rules.length }, ({ imported }) => `Rules imported: ${imported}.\n`);
 }

@@ -1,3 +1,4 @@
+import { useState } from 'preact/hooks';
 import { path, send } from '../api/client.ts';
 import { Checkbox, Input, Select, useFields } from '../ui/controls.tsx';
 import { Action, Confirm } from '../ui/dialog.tsx';
@@ -73,13 +74,25 @@ function RuleForm({ close }: { close(): void }) {
     operations: [] as string[],
   });
   const { kind, name, from, operations } = values;
+  const [isForced, setForced] = useState(false);
+  const [warnings, setWarnings] = useState<string[]>();
   async function save() {
     if (operations.length === 0) throw new Error('Select at least one operation.');
-    await send('POST', 'access/rules', {
+    const added = await send<{ warnings?: string[] }>('POST', 'access/rules', {
       rules: [{ ...values, name: kind === 'cluster' ? '*' : name, from: from || undefined }],
+      force: isForced || undefined,
     });
-    close();
+    if (added.warnings === undefined) close();
+    else setWarnings(added.warnings);
   }
+  if (warnings !== undefined)
+    return (
+      <Form submit="Close" onSubmit={close}>
+        <div class="notice warning" role="status">
+          The rule was saved. {warnings.join(' ')}
+        </div>
+      </Form>
+    );
   const toggle = (operation: string, isOn: boolean) =>
     bind('operations').onChange(
       isOn ? [...operations, operation] : operations.filter((other) => other !== operation),
@@ -106,6 +119,9 @@ function RuleForm({ close }: { close(): void }) {
           />
         )}
         {kind !== 'cluster' && kind !== 'mqtt' && <Checkbox label="Prefix" {...bind('prefixed')} />}
+        {kind === 'mqtt' && name.includes('*') && (
+          <Checkbox label="Force a literal *" value={isForced} onChange={setForced} />
+        )}
       </div>
       <h3>Operations</h3>
       <div class="row">

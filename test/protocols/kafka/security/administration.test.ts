@@ -33,6 +33,7 @@ test('ACLs that cannot be enforced fail individually', async () => {
     { resourceName: '' },
     { resourcePatternType: 2 },
     { principal: 'Group:x' },
+    { principal: 'User:alice ' },
     { host: '"'.repeat(30_000) },
     { operation: 1 },
     { permissionType: 1 },
