@@ -169,7 +169,14 @@ export interface DeviceQuery {
   readonly user?: string | undefined;
   /** A prefix of the address. */
   readonly address?: string | undefined;
-  readonly state?: 'connected' | 'offline' | 'never-connected' | 'warning' | DeviceWarning | undefined;
+  readonly state?:
+    | 'connected'
+    | 'offline'
+    | 'never-connected'
+    | 'transient'
+    | 'warning'
+    | DeviceWarning
+    | undefined;
   readonly sort: DeviceOrder;
 }
 
@@ -181,6 +188,8 @@ export interface DevicePage {
   readonly isPartial: boolean;
   /** All devices, whatever the query. */
   readonly totals: Readonly<Record<'connected' | 'offline' | 'never-connected' | DeviceWarning, number>>;
+  /** The departed clients that only the state `transient` selects. They are not in `totals`. */
+  readonly transient: number;
 }
 
 /** A command at QoS 1 or 2 that is not retained and has no expiry. */

@@ -76,6 +76,7 @@ export function createDeviceAdmin(
       refused: 0,
     };
     const selected: KnownDevice[] = [];
+    let transient = 0;
     for (const [index, clientId] of allClientIds().entries()) {
       if (index % DEVICES_PER_CHECK === 0) await yieldIfDue('queries');
       const device = find(clientId);
@@ -84,11 +85,14 @@ export function createDeviceAdmin(
       for (const warning of warnings) totals[warning]++;
       // A removed device may keep trying to connect. It is then listed only among the refused ones.
       const isRemoved = hub.users.devices.removed.has(clientId) && !device.record?.isConnected;
-      if (!isRemoved) totals[stateOf(device)]++;
-      else if (query.state !== 'refused') continue;
+      const state = stateOf(device, warnings);
+      if (isRemoved) {
+        if (query.state !== 'refused') continue;
+      } else if (state === 'transient') transient++;
+      else totals[state]++;
       if (matches(device, warnings)) selected.push(device);
     }
-    return { selected, totals };
+    return { selected, totals, transient };
   }
 
   /** Returns devices with their values, including those with the highest. */
@@ -118,7 +122,7 @@ export function createDeviceAdmin(
   async function list(query: DeviceQuery): Promise<DevicePage> {
     const refresh = sizes.createListRefresh();
     devices.history.expire();
-    const { selected, totals } = await select(query);
+    const { selected, totals, transient } = await select(query);
     const { ranked, isPartial } = await rank(selected, query, refresh);
     ranked.sort((left, right) => right.value - left.value || byCodeUnits(left.clientId, right.clientId));
     const firstNames = new SmallestNames(query.limit);
@@ -132,7 +136,13 @@ export function createDeviceAdmin(
       READ_CONCURRENCY,
       (device) => readDeviceView(context, sizes, device, liveById.get(device.clientId), refresh),
     );
-    return { items, hasMore: query.sort === 'name' && selected.length > query.limit, isPartial, totals };
+    return {
+      items,
+      hasMore: query.sort === 'name' && selected.length > query.limit,
+      isPartial,
+      totals,
+      transient,
+    };
   }
 
   async function readCoordinated(clientId: string): Promise<DeviceDetail | undefined> {
@@ -171,17 +181,25 @@ export function createDeviceAdmin(
   };
 }
 
-function stateOf({ record, neverConnected }: KnownDevice) {
-  if (record?.isConnected) return 'connected';
-  return neverConnected ? 'never-connected' : 'offline';
+function stateOf(device: KnownDevice, warnings: readonly DeviceWarning[]) {
+  if (device.record?.isConnected) return 'connected';
+  if (device.neverConnected) return 'never-connected';
+  return warnings.length === 0 && isTransient(device) ? 'transient' : 'offline';
+}
+
+/** A departed client such as a browser tab. A crash loses the count of publishes, so its clients may be devices. */
+function isTransient({ record, entry, addedAtMs }: KnownDevice): boolean {
+  if (addedAtMs !== undefined || entry !== undefined || record?.published !== 0) return false;
+  const reason = record.connections[0]?.disconnectReason ?? 'unknown';
+  return reason !== 'hub-restarted' && reason !== 'node-lost' && reason !== 'unknown';
 }
 
 function deviceMatcher({ after, search, user, address, state }: DeviceQuery) {
   const substring = search?.toLowerCase();
   const hasState = (device: KnownDevice, warnings: readonly DeviceWarning[]): boolean => {
-    if (state === undefined) return true;
-    if (state === 'connected' || state === 'offline' || state === 'never-connected')
-      return state === stateOf(device);
+    if (state === undefined) return stateOf(device, warnings) !== 'transient';
+    if (state === 'connected' || state === 'offline' || state === 'never-connected' || state === 'transient')
+      return state === stateOf(device, warnings);
     return state === 'warning' ? warnings.length > 0 : warnings.includes(state);
   };
   return (device: KnownDevice, warnings: readonly DeviceWarning[]): boolean => {

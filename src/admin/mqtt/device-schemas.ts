@@ -73,6 +73,11 @@ export const devicePageSchema = z
         refused: count,
       })
       .meta({ description: 'All devices by state and warning, whatever the filters.' }),
+    // A node of 0.10.0 merges `totals`, and would refuse a new field there.
+    transient: count.optional().meta({
+      description:
+        'Departed clients that were not added, have no session and never published. Not in `totals`.',
+    }),
     partial: z.boolean().meta({
       description:
         'With `sort=queued`: not every offline session was examined. Repeat the request to continue.',

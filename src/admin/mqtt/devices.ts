@@ -25,9 +25,12 @@ const listQuery = pageQuery.extend({
   user: z.string().max(1024).optional().meta({ description: 'The exact user name.' }),
   address: z.string().max(256).optional().meta({ description: 'The start of the address.' }),
   state: z
-    .enum(['connected', 'offline', 'never-connected', 'warning', ...WARNINGS])
+    .enum(['connected', 'offline', 'never-connected', 'transient', 'warning', ...WARNINGS])
     .optional()
-    .meta({ description: '`warning` selects the devices with any warning.' }),
+    .meta({
+      description:
+        '`warning` selects the devices with any warning. Transient clients are listed only with `transient`.',
+    }),
   sort: sortQuery('queued', 'reconnects', 'dropped'),
 });
 
@@ -50,6 +53,7 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
         items: page.items.map(toDeviceItem),
         next: nextCursor({ names: page.items.map(({ clientId }) => clientId), hasMore: page.hasMore }),
         totals: page.totals,
+        transient: page.transient,
         partial: page.isPartial,
       };
     },

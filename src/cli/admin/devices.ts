@@ -108,6 +108,7 @@ export function addDeviceCommands(cli: CommandLine): Command {
     'connected',
     'offline',
     'never-connected',
+    'transient',
     'warning',
     'flapping',
     'duplicate-id',
@@ -140,9 +141,12 @@ export function addDeviceCommands(cli: CommandLine): Command {
       adminAction(cli, async (admin, options: ListOptions) => {
         const { search, byUser: user, address, state, sort = 'name' } = options;
         const filters = { search, user, address, state };
+        let transient = 0;
         const items =
           sort === 'name'
-            ? admin.items<DeviceItem>(PATH + queryString(filters))
+            ? admin.items<DeviceItem, { transient?: number }>(PATH + queryString(filters), (page) => {
+                transient = page.transient ?? 0;
+              })
             : await rankedDevices(cli, admin, PATH + queryString({ ...filters, sort, limit: RANKED_MAX }));
         if (sort === 'dropped')
           await printItems(io, options, items, [...HEADINGS, 'DROPPED'], (device) => [
@@ -150,6 +154,8 @@ export function addDeviceCommands(cli: CommandLine): Command {
             device.counters.dropped,
           ]);
         else await printItems(io, options, items, HEADINGS, deviceCells);
+        if (transient > 0 && options.output === 'table' && (state ?? 'offline') === 'offline')
+          io.err(`Departed clients that never published: ${transient}. --state transient lists them.\n`);
       }),
     );
   addAdminCommand(devices, 'show', "show a device's subscriptions, will and last connections", [

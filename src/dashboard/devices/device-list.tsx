@@ -24,6 +24,7 @@ import { SendCommand } from './send-command.tsx';
 
 interface DevicePage extends Page<Device> {
   totals: Record<'connected' | 'offline' | 'never-connected' | Warning, number>;
+  transient?: number;
   partial: boolean;
 }
 
@@ -101,7 +102,7 @@ export function DeviceList() {
       <SearchBox placeholder="ID, user or address" />
     </>
   );
-  const selection = state && (WARNINGS[state as Warning]?.label ?? STATES[state]);
+  const selection = state && (WARNINGS[state as Warning]?.label ?? STATES[state] ?? 'Transient');
   const empty =
     (state ?? search) === undefined ? (
       <Empty title="No devices yet">Devices appear here when they are added or connect.</Empty>
@@ -120,6 +121,11 @@ export function DeviceList() {
         {Boolean(totals?.['never-connected']) && (
           <a href={link('devices', { state: 'never-connected' })}>
             <Stat label="Never connected" value={formatCount(totals?.['never-connected'])} />
+          </a>
+        )}
+        {Boolean(page.data?.transient) && (
+          <a href={link('devices', { state: 'transient' })} title="Departed clients that never published">
+            <Stat label="Transient" value={formatCount(page.data?.transient)} />
           </a>
         )}
         {(Object.keys(WARNINGS) as Warning[]).map((warning) => (
