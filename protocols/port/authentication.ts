@@ -12,6 +12,7 @@ export type Origin = Pick<Principal, 'listener' | 'remoteAddress' | 'clientId'> 
 export interface Login {
   readonly failed?: undefined;
   readonly principal: Principal;
+  readonly mechanism?: string;
   /** When the credential expires; the connection must re-authenticate or close by then. */
   readonly expiresAtMs: number | undefined;
   /** False once the credential has expired, or has been changed or deleted. */

@@ -103,7 +103,7 @@ export interface Access {
     operation: Operation,
     kind: RuleKind,
     name: string,
-    hasPayload?: boolean,
+    details?: DenialDetails,
   ): void;
   /** Calls the listener after `version` has increased. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void;
@@ -166,8 +166,15 @@ export interface AccessDecision {
   readonly rule?: AccessRuleView;
 }
 
+export interface DenialDetails {
+  /** Whether the request, or any of its repeats, was a PUBLISH with a payload. */
+  readonly hasPayload?: boolean;
+  /** Whether the request is no sign of a missing rule, and so raises neither a problem nor an alert. */
+  readonly isExpected?: boolean;
+}
+
 /** A request that the access rules refused, with its repeats. */
-export interface Denial {
+export interface Denial extends DenialDetails {
   readonly user: string;
   /** Undefined for other protocols than MQTT. */
   readonly clientId: string | undefined;
@@ -175,8 +182,6 @@ export interface Denial {
   readonly kind: RuleKind;
   readonly name: string;
   readonly count: number;
-  /** Whether any of the repeats was a PUBLISH with a payload. */
-  readonly hasPayload?: boolean;
   /** The time of the last repeat. */
   readonly atMs: number;
   /** Names the missing or denying rule. Undefined if the rules now allow the request. */

@@ -336,7 +336,7 @@ export const METRICS = {
   main_thread_seconds_total: counter('Busy time of the main thread, by kind of work', 'kind'),
 
   access_denied_mqtt_total: counter(
-    'MQTT publishes, subscriptions, wills and client IDs refused by access control',
+    'MQTT publishes, subscriptions, wills and client IDs refused by access control, except expected subscriptions',
   ),
   access_denied_total: counter('Requests refused by access control, by resource kind', 'kind'),
 

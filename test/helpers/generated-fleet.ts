@@ -11,10 +11,11 @@ export type GeneratedFleet = Awaited<ReturnType<typeof startGeneratedFleet>>;
 /** @param edit changes the text of polylog.toml, and may write other files to the directory */
 export async function startGeneratedFleet(
   edit: (text: string, directory: string) => string | Promise<string> = (text) => text,
+  initCommand = 'init --fleet',
 ) {
   const { path: directory, remove } = temporaryDirectory();
   const read = (name: string) => readFileSync(join(directory, name), 'utf8');
-  await captureCommand('init --fleet', '', { workingDirectory: directory, environment: {} });
+  await captureCommand(initCommand, '', { workingDirectory: directory, environment: {} });
   const text = await edit(read('polylog.toml').replace(/127\.0\.0\.1:\d+/g, '127.0.0.1:0'), directory);
   const clock = new SkippingClock();
   const running = await startSecureHub(text, { directory, clock });

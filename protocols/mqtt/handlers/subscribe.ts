@@ -33,6 +33,7 @@ import type { ReplayStart } from '../replay.ts';
 import { parseReplayStart, replayOffsets, splitReplayFilter } from '../replay.ts';
 import { ensureRetainedDelivery } from '../retained/retained-delivery.ts';
 import { mayHaveMatch } from '../retained/scan-choice.ts';
+import { isExpectedDenial } from '../security/expected-denials.ts';
 import type { RetainedRequest, Session } from '../session/session.ts';
 import type { JoinRefusal } from '../share/shares.ts';
 import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
@@ -425,12 +426,13 @@ function checkAccess(client: ConnectedClient, request: ReplayableRequest): numbe
   const { filter } = request;
   // The denial names the resource that a rule would have to allow.
   const target = queues.isQueue(filter) ? parseQueueFilter(filter) : undefined;
+  const details = { isExpected: isExpectedDenial(client, filter) };
   if (target !== undefined && !hub.access.allows(principal, 'read', 'group', target.queue))
-    hub.access.denied(principal, 'read', 'group', target.queue);
-  else if (!isShared(filter)) hub.access.denied(principal, 'read', 'mqtt', target?.filter ?? filter);
+    hub.access.denied(principal, 'read', 'group', target.queue, details);
+  else if (!isShared(filter)) hub.access.denied(principal, 'read', 'mqtt', target?.filter ?? filter, details);
   else if (shared.names.createMembershipCheck(filter)(principal))
-    hub.access.denied(principal, 'read', 'mqtt', stripSharePrefix(filter));
-  else hub.access.denied(principal, 'read', 'group', filter.split('/', 2).join('/'));
+    hub.access.denied(principal, 'read', 'mqtt', stripSharePrefix(filter), details);
+  else hub.access.denied(principal, 'read', 'group', filter.split('/', 2).join('/'), details);
   return REASON.NOT_AUTHORIZED;
 }
 

@@ -79,6 +79,10 @@ export class Authentication {
     return this.#login?.principal ?? this.#transport.localPrincipal;
   }
 
+  get mechanism(): string | undefined {
+    return this.#login?.mechanism;
+  }
+
   /** The client ID in CONNECT, which is empty if the server assigns one. */
   get clientId(): string {
     return this.#clientId;

@@ -22,7 +22,7 @@ export function authorizePublish(
       authorizeAutoCreate(hub, principal, route)
     );
   }
-  access.denied(principal, 'write', 'mqtt', namedRoute.mqttTopic, hasPayload);
+  access.denied(principal, 'write', 'mqtt', namedRoute.mqttTopic, { hasPayload });
   return false;
 }
 

@@ -36,7 +36,7 @@ export async function denialProblem(
     const { user, clientId, operation, name, atMs, reason } = denial;
     if (reason === undefined || atMs < cutoffMs || (source === 'mqtt') !== (clientId !== undefined)) continue;
     if (operation === 'create' && hub.topics.get(name) !== undefined) continue;
-    if (isIgnored(hub, denial) || !maySeeDenial(hub, caller, denial)) continue;
+    if (denial.isExpected || isIgnored(hub, denial) || !maySeeDenial(hub, caller, denial)) continue;
     newest ??= denial;
     if (clients.add(clientId ?? user).size > CLIENTS_COUNTED_MAX) break;
   }

@@ -84,14 +84,15 @@ ${rule('backend', 'write', 'client_id', '*')}
 ${rule('backend', 'read', 'group', '$share/*')}${layout === undefined ? '' : controllerRules(layout)}`;
 }
 
-/** Each denial would be a problem in `polylog status`, and Home Assistant's releases keep adding filters for discovery. */
 function controllerRules(layout: LayoutName): string {
   const tasmota = `
 # Home Assistant clears the discovery messages of a device that you delete there.
 ${rule('backend', 'write', 'mqtt', 'tasmota/discovery/#')}`;
   return `
-# Home Assistant logs in as the backend. It subscribes to the discovery topics of every make that it knows.
-${rule('backend', 'read', 'mqtt', '#')}
+# Home Assistant logs in as the backend. It reads the commands and the discovery messages.
+${rule('backend', 'read', 'topic', 'commands')}
+${rule('backend', 'read', 'mqtt', 'homeassistant/#')}
+${rule('backend', 'read', 'mqtt', 'tasmota/discovery/#')}
 # It publishes its own status here, and clears the discovery messages of deleted entities.
 ${rule('backend', 'write', 'mqtt', 'homeassistant/#')}${layout === 'tasmota' ? tasmota : ''}`;
 }

@@ -7,6 +7,7 @@ import type {
   AccessDecision,
   Clock,
   Denial,
+  DenialDetails,
   Operation,
   Principal,
   RuleAdmin,
@@ -20,6 +21,7 @@ const DENIALS_PER_CLIENT_MAX = 4;
 interface Entry extends Pick<Denial, 'operation' | 'kind' | 'name'> {
   count: number;
   hasPayload: boolean;
+  isExpected: boolean;
   atMs: number;
   /** The rules' version for which `reason` was computed; 0 if it has not been. */
   version: number;
@@ -35,7 +37,7 @@ interface Client {
 }
 
 export class RecentDenials {
-  /** The denied publishes, subscriptions, wills and client IDs of MQTT clients. */
+  /** The denied publishes, subscriptions, wills and client IDs of MQTT clients, unless they were expected. */
   mqttCount = 0;
   readonly #clock: Clock;
   readonly #explain: RuleAdmin['explain'];
@@ -53,10 +55,10 @@ export class RecentDenials {
     operation: Operation,
     kind: RuleKind,
     fullName: string,
-    hasPayload = false,
+    { hasPayload = false, isExpected = false }: DenialDetails = {},
   ): void {
     if (!isTracked(principal, operation, kind, fullName)) return;
-    if (principal.clientId !== undefined) this.mqttCount++;
+    if (principal.clientId !== undefined && !isExpected) this.mqttCount++;
     const { entries } = this.#touch(principal);
     const name = truncate(fullName);
     const index = entries.findIndex(
@@ -70,6 +72,7 @@ export class RecentDenials {
             name: copyOf(name),
             count: 0,
             hasPayload,
+            isExpected,
             atMs: 0,
             version: 0,
             reason: undefined,
@@ -77,11 +80,13 @@ export class RecentDenials {
         : entries.splice(index, 1)[0]!;
     entry.count++;
     entry.hasPayload ||= hasPayload;
+    entry.isExpected = isExpected;
     entry.atMs = this.#clock.now();
     if (entries.push(entry) <= DENIALS_PER_CLIENT_MAX) return;
-    // A subscription is denied only once, so a stream of denied publishes must not displace it.
+    // A subscription is denied only once, so neither a stream of denied publishes nor expected denials may displace it.
     const oldestAlike = entries.findIndex((other) => other !== entry && other.operation === operation);
-    entries.splice(Math.max(0, oldestAlike), 1);
+    const oldestExpected = entries.findIndex((other) => other.isExpected);
+    entries.splice(oldestExpected >= 0 ? oldestExpected : Math.max(0, oldestAlike), 1);
   }
 
   /** Newest client first. Each denial is explained once for each `version` of the rules. */
@@ -91,13 +96,24 @@ export class RecentDenials {
       const { name: user, clientId } = principal;
       if (wanted !== undefined && clientId !== wanted) continue;
       for (const entry of entries.toReversed()) {
-        const { operation, kind, name, count, hasPayload, atMs } = entry;
+        const { operation, kind, name, count, hasPayload, isExpected, atMs } = entry;
         if (entry.version !== version)
           entry.reason = hasLoginRules
             ? `the rules of its login do not allow this ${describeRequest(entry)}`
             : reasonOf(entry, this.#explain(principal, operation, kind, name));
         entry.version = version;
-        yield { user, clientId, operation, kind, name, count, hasPayload, atMs, reason: entry.reason };
+        yield {
+          user,
+          clientId,
+          operation,
+          kind,
+          name,
+          count,
+          hasPayload,
+          isExpected,
+          atMs,
+          reason: entry.reason,
+        };
       }
     }
   }

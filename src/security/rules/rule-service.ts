@@ -42,9 +42,9 @@ export async function openRules(
         mqtt.delayedPublish,
         (name) => devices.selects(name),
       ),
-    denied(principal, operation, kind, name, hasPayload) {
+    denied(principal, operation, kind, name, details) {
       denials[kind]++;
-      recent.add(principal, operation, kind, name, hasPayload);
+      recent.add(principal, operation, kind, name, details);
       context.audit.denied(principal, operation, kind, name);
     },
   });

@@ -301,6 +301,7 @@ export class HubAuthenticator implements Authenticator {
     audit.loggedIn(principal, mechanism, clock.monotonic());
     return {
       principal,
+      mechanism,
       expiresAtMs,
       isValid: () => !isExpired() && isCurrent() && generations.of(name) <= generation,
     };

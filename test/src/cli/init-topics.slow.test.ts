@@ -132,11 +132,13 @@ test('the default topics need neither a section nor a mapping rule', async () =>
   expect([broker.topics.deviceTemplates, broker.mqtt.mappings]).toEqual([undefined, []]);
 });
 
+const DISCOVERY = ['read homeassistant/#', 'read tasmota/discovery/#', 'write homeassistant/#'];
+
 test.each([
   ['', []],
-  ['--layout tasmota', ['read #', 'write homeassistant/#', 'write tasmota/discovery/#']],
-  ['--layout esphome', ['read #', 'write homeassistant/#']],
-  ['--layout shelly --readings {user}/#', ['read #', 'write homeassistant/#']],
+  ['--layout tasmota', [...DISCOVERY, 'write tasmota/discovery/#']],
+  ['--layout esphome', DISCOVERY],
+  ['--layout shelly --readings {user}/#', DISCOVERY],
 ])('init --fleet %s gives the backend the MQTT rules %j', async (options, expected) => {
   const rules = (await init(`--fleet ${options}`.trim())).read().raw.values.access;
   const ownRules = rules.filter(({ user, mqtt }) => user === 'backend' && mqtt !== undefined);
