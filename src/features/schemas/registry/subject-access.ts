@@ -31,9 +31,9 @@ export class SubjectAccess {
   /** An imported file is readable only by its authors and by the readers of its referrers. */
   mayRead(subject: string): boolean {
     if (!this.mayAsk(subject)) return false;
-    if (!this.#isFile(subject) || this.allows('describe', subject)) return true;
+    if (!this.#hub.access.enforced || !this.#isFile(subject)) return true;
     const versions = this.#store.state.versions(subject);
-    return versions.length === 0 || this.#mayReadThroughFiles(versions);
+    return versions.length === 0 || this.#mayReadFile(versions);
   }
 
   /** Whether the principal may read the subject's settings, and ask whether it has a given schema. */
@@ -150,15 +150,26 @@ export class SubjectAccess {
     );
   }
 
-  /** The search ends at a topic's subject, so that a shared subject which refers to it discloses none of its imports. */
-  #mayReadThroughFiles(versions: readonly StoredVersion[]): boolean {
+  /** The searches end at a topic's subject, so that a shared subject which refers to it discloses none of its imports. */
+  #mayReadFile(versions: readonly StoredVersion[]): boolean {
     const { name } = this.#principal;
-    const isReadable = ({ subject, owner, coauthors }: StoredVersion): boolean => {
-      if (!this.#isFile(subject)) return this.mayAsk(subject);
-      const isAuthor = owner === name || coauthors?.includes(name) === true;
-      return isAuthor ? this.mayAsk(subject) : this.allows('describe', subject);
-    };
-    return this.#searchReferrers(versions, isReadable, true);
+    const finds = (test: (version: StoredVersion) => boolean) => this.#searchReferrers(versions, test, true);
+    const isOwnOrReferrer = ({ subject, owner, coauthors }: StoredVersion) =>
+      (!this.#isFile(subject) || owner === name || coauthors?.includes(name) === true) &&
+      this.mayAsk(subject);
+    if (finds(isOwnOrReferrer)) return true;
+    // A role or a wildcard covers the file's name, but must not bypass a deny on the topic that imports it.
+    return (
+      finds(({ subject }) => this.allows('describe', subject)) &&
+      !finds(({ subject }) => this.#isHidden(subject))
+    );
+  }
+
+  #isHidden(subject: string): boolean {
+    return (
+      this.#resources(subject).some((resource) => this.#isDenied('describe', resource)) ||
+      this.#deniedTopic('describe', subject) !== undefined
+    );
   }
 
   /** Tests the versions and all that refer to them, also indirectly. A deny on a subject ends the search there. */
@@ -173,9 +184,7 @@ export class SubjectAccess {
     for (const version of reached) {
       const { subject } = version;
       if (test(version)) return true;
-      if (endsAtTopics && !this.#isShared(subject)) continue;
-      if (this.#resources(subject).some((resource) => this.#isDenied('describe', resource))) continue;
-      if (this.#deniedTopic('describe', subject) !== undefined) continue;
+      if ((endsAtTopics && !this.#isShared(subject)) || this.#isHidden(subject)) continue;
       for (const referrer of state.referrersOf(version)) {
         if (referrers.has(referrer)) continue;
         referrers.add(referrer);

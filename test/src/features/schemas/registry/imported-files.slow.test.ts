@@ -13,6 +13,9 @@ const CONFIG = [
     user(`${topic}-writer`, 'write', topic),
     user(`${topic}-reader`, 'read', topic),
   ]),
+  user('auditor', 'read', '*'),
+  user('contractor', 'read', '*'),
+  '[[access]]\nuser = "contractor"\ndeny = ["all"]\ntopic = "payroll"\n',
 ].join('');
 
 const directory = temporaryDirectory();
@@ -46,12 +49,12 @@ it('shows an import only to its author and to the readers of its referrers', asy
     'GET /subjects/hr%2Fmoney/versions/1',
   ];
   const outcomes = async (name) => new Set(await Promise.all(routes.map((route) => outcome(name, route))));
-  expect(await outcomes('payroll-writer')).toEqual(new Set([200]));
+  for (const name of ['payroll-writer', 'auditor']) expect(await outcomes(name)).toEqual(new Set([200]));
   expect(await outcomes('payroll-reader')).toEqual(new Set([FORBIDDEN]));
 
   await register('payroll-writer', 'payroll-value', proto('Payroll', 'salary.proto'));
-  expect(await outcomes('payroll-reader')).toEqual(new Set([200]));
-  for (const name of ['orders-reader', 'orders-writer']) {
+  for (const name of ['payroll-reader', 'auditor']) expect(await outcomes(name)).toEqual(new Set([200]));
+  for (const name of ['orders-reader', 'orders-writer', 'contractor']) {
     expect(await outcomes(name)).toEqual(new Set([FORBIDDEN]));
     for (const route of ['GET /subjects', 'GET /schemas']) expect((await call(name, route)).body).toEqual([]);
   }
