@@ -68,6 +68,15 @@ it('filters, searches and sorts', async () => {
   await ui.sees('Invalid credentials', ui.card('Refusals'));
 });
 
+it('only counts a closed tab, until its counter is chosen', async () => {
+  await (await site.mqtt('tab')).endAsync();
+  await ui.open('devices');
+  await ui.sees('Offline 3 Transient 1');
+  await ui.seesColumn(1, [HTML, FLAPPER, 'twin', `typo${HTML}`]);
+  await ui.card('Transient').click();
+  await ui.seesColumn(1, ['tab']);
+});
+
 it("shows a device's queue, will, subscriptions, connections and messages", async () => {
   await ui.open('devices', { id: HTML });
   await ui.sees('Connection lost', ui.card('State'));

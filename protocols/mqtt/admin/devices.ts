@@ -197,7 +197,7 @@ function isTransient({ record, entry, addedAtMs }: KnownDevice): boolean {
 function deviceMatcher({ after, search, user, address, state }: DeviceQuery) {
   const substring = search?.toLowerCase();
   const hasState = (device: KnownDevice, warnings: readonly DeviceWarning[]): boolean => {
-    if (state === undefined) return stateOf(device, warnings) !== 'transient';
+    if (state === undefined) return Boolean(search) || stateOf(device, warnings) !== 'transient';
     if (state === 'connected' || state === 'offline' || state === 'never-connected' || state === 'transient')
       return state === stateOf(device, warnings);
     return state === 'warning' ? warnings.length > 0 : warnings.includes(state);

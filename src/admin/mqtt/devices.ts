@@ -29,7 +29,7 @@ const listQuery = pageQuery.extend({
     .optional()
     .meta({
       description:
-        '`warning` selects the devices with any warning. Transient clients are listed only with `transient`.',
+        '`warning` selects the devices with any warning. Transient clients are listed only with `transient` or a search.',
     }),
   sort: sortQuery('queued', 'reconnects', 'dropped'),
 });

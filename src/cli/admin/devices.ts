@@ -154,7 +154,11 @@ export function addDeviceCommands(cli: CommandLine): Command {
             device.counters.dropped,
           ]);
         else await printItems(io, options, items, HEADINGS, deviceCells);
-        if (transient > 0 && options.output === 'table' && (state ?? 'offline') === 'offline')
+        if (
+          transient > 0 &&
+          options.output === 'table' &&
+          (state === undefined ? !search : state === 'offline')
+        )
           io.err(`Departed clients that never published: ${transient}. --state transient lists them.\n`);
       }),
     );

@@ -20,7 +20,10 @@ async function readRecords(cluster: TestCluster, topic: string) {
 }
 
 async function listedReasons(cluster: TestCluster) {
-  const { items } = JSON.parse(await callApi(cluster.node(1), 'GET /mqtt/devices'));
+  const { items, transient } = JSON.parse(
+    await callApi(cluster.node(1), 'GET /mqtt/devices?state=transient'),
+  );
+  expect(transient).toBe(items.length);
   return items.map(({ disconnectReason }) => disconnectReason);
 }
 

@@ -108,7 +108,7 @@ test('devices keep their last state, time and reason across a restart and a cras
 
 test('a client without an ID is kept only if it drops', async () => {
   const hub = await start();
-  const listed = async () => (await hub.get('mqtt/devices')).items;
+  const listed = async () => (await hub.get('mqtt/devices?search=127.0.0.1')).items;
   const tool = await hub.connect({ clientId: '' });
   const device = await hub.connect({ clientId: '' });
   expect(await listed()).toHaveLength(2);
@@ -126,7 +126,7 @@ test('without the setting, a device loses its outdated record', async () => {
   await hub.restart(OFF);
   await hub.connect({ clientId: 'changed' });
   await hub.restart(OFF);
-  expect((await hub.get('mqtt/devices')).items).toMatchObject([{ clientId: 'kept' }]);
+  expect((await hub.get('mqtt/devices?state=transient')).items).toMatchObject([{ clientId: 'kept' }]);
 });
 
 test('a stored device expires after 90 days offline', () => {

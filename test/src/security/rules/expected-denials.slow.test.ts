@@ -113,7 +113,8 @@ test('the list counts a closed tab, and shows devices, sessions and publishers',
 
   for (const options of ['', '--state offline'])
     expect(await fleet.listed(options)).toEqual(['logger', 'pump', 'sensor']);
-  expect(await fleet.listed('--state transient')).toEqual(['tab']);
+  for (const options of ['--state transient', '--search tab'])
+    expect(await fleet.listed(options)).toEqual(['tab']);
   expect((await fleet.polylog('devices list')).err).toContain('never published: 1.');
   expect((await fleet.polylog('devices show tab')).out).toContain('connection-lost');
 });
