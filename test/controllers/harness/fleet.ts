@@ -65,6 +65,6 @@ export async function openFleet(heading: string) {
       (await get('problems')).items
         .filter(({ kind }) => /mqtt|device|command|receipt|denied|mapping|handshake/.test(kind))
         .map(({ message }) => message),
-    restartHub: () => follow(steps.slice(0, 1)),
+    restartHub: () => follow(stepsOf(heading).filter(({ command }) => command === 'polylog start')),
   };
 }
