@@ -275,7 +275,7 @@ describe.each([
     return { ...fleet, hub, command, wake: () => fleet.logIn('one', 4, clean) };
   }
 
-  test('that may write its commands does not get its own messages', async () => {
+  test('that may write its commands gets its own messages only while it is subscribed', async () => {
     const fleet = await start(LAYOUTS.tasmota);
     await fleet.polylog('access allow @devices write --mqtt cmnd/{user}/#');
     for (const qos of [0, 1] as const) {
@@ -284,11 +284,19 @@ describe.each([
       device.send(publishPacket('cmnd/one/POWER', { payload: 'own', qos: 1 }));
       await expect.poll(() => device.received.some(({ cmd }) => cmd === 'puback'), POLL).toBe(true);
       await fleet.command('cmnd/one/POWER', 'second');
+      // Tasmota sends this just before its SUBSCRIBE. A resumed session is already subscribed.
+      if (!device.connack.sessionPresent)
+        device.send(publishPacket('cmnd/one/POWER', { payload: '', qos: 0 }));
       device.send({ cmd: 'subscribe', messageId: 100, subscriptions: [{ topic: 'cmnd/one/#', qos }] });
       const payloads = () => device.messages().map(({ payload }) => `${payload}`);
       await expect.poll(payloads, POLL).toContain('second');
-      expect(payloads()).toEqual(['first', 'second']);
-      for (const { messageId } of device.messages()) if (messageId) device.send({ cmd: 'puback', messageId });
+      const expected = device.connack.sessionPresent ? ['first', 'own', 'second'] : ['first', 'second'];
+      expect(payloads()).toEqual(expected);
+      device.send(publishPacket('cmnd/one/POWER', { payload: 'TOGGLE', qos: 1 }));
+      await expect.poll(payloads, POLL).toEqual([...expected, 'TOGGLE']);
+      // A clean start does not repeat the device's own message, although it is unacknowledged.
+      for (const { messageId } of device.messages().slice(0, clean ? -1 : undefined))
+        if (messageId) device.send({ cmd: 'puback', messageId });
       await fleet.leave(device, 'one');
     }
   });
@@ -324,7 +332,7 @@ test('every node of a cluster follows a reloaded [device_topics]', async () => {
 });
 
 test.each([1, 3])(
-  "a wall switch's denied command is reported until a rule allows it, on %i node(s)",
+  "a wall switch's command is reported as denied, and arrives once a rule allows it, on %i node(s)",
   async (nodeCount) => {
     const brokers = await startBrokers(nodeCount, tomlOf(LAYOUTS.tasmota));
     const fleet = fleetOf(brokers);
@@ -341,5 +349,8 @@ test.each([1, 3])(
     );
     expect((await fleet.polylog('access allow one write --mqtt cmnd/one/POWER')).exitCode).toBe(0);
     await expect.poll(fleet.problemKinds, POLL).not.toContain('mqtt-access-denied');
+    for (const { hub } of brokers) await hub.cluster.sync();
+    device.send(publishPacket('cmnd/one/POWER', { payload: 'TOGGLE', qos: 0 }));
+    await expectCommands(device, 'TOGGLE');
   },
 );

@@ -198,11 +198,13 @@ export class CommandQueue implements CommandListener<Session> {
     const record = origin as DecodedRecord;
     const { message } = record;
     const topic = message.topicName;
-    if (this.#isEcho(record)) return true;
     const isPrepared = this.#unclaimed.some((filter) => matchesFilter(filter, topic));
     const own = isPrepared ? this.#ownDelivery(topic) : matched;
-    if (own === undefined) return this.#isReplay(record) || this.#passOver(record);
-    if (this.#commands.includes(message) && !this.#isReplay(record)) return this.#offerCommand(record, own);
+    if (this.#isEcho(record)) {
+      if (own === undefined || this.#sender.hasWaited(record, record.wasOffline)) return true;
+    } else if (own === undefined) return this.#isReplay(record) || this.#passOver(record);
+    else if (this.#commands.includes(message) && !this.#isReplay(record))
+      return this.#offerCommand(record, own);
     return !this.isSending && record.send(this.#session, own, record);
   }
 
@@ -297,7 +299,7 @@ export class CommandQueue implements CommandListener<Session> {
     return isReplay || offset < (this.#session.replayEnds?.get(topicPartitionKey(source))?.offset ?? 0);
   }
 
-  /** Whether the device has itself published this command, as Tasmota does at each connection if the rules allow it. */
+  /** Whether the device has itself published this message, as a Tasmota wall switch does. It never waits as a command. */
   #isEcho(record: DecodedRecord): boolean {
     const { message } = record;
     if (!this.#isKept || !message.isFrom(this.#session.clientIdBytes)) return false;

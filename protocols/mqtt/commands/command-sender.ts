@@ -122,6 +122,11 @@ export class CommandSender {
     return false;
   }
 
+  /** Whether the record is older than the connection, or than the device's subscriptions to its topic. */
+  hasWaited(record: DecodedRecord, wasOffline: boolean): boolean {
+    return wasOffline || this.#claimOf(record) !== undefined || isOlder(record.stamp, this.#lifetime);
+  }
+
   /**
    * @param delivery undefined if the device has yet to subscribe to the command
    * @param isNext whether it is sent now. Otherwise, the older commands that are held count as sent
@@ -225,7 +230,7 @@ export class CommandSender {
     const { message, nowMs } = record;
     const topic = message.topicName;
     const isEarly = this.#claimOf(record) !== undefined;
-    const hasWaited = wasOffline || isEarly || isOlder(record.stamp, this.#lifetime);
+    const hasWaited = this.hasWaited(record, wasOffline);
     if ((hasWaited && !session.hasCapacity) || (isEarly && !this.retained.admits(record))) return false;
     const subscription = isEarly ? this.retained.subscriptionFor(record, delivery.qos) : undefined;
     const qos = deliveredQos(session, delivery, message);

@@ -154,7 +154,10 @@ function store(client: ConnectedClient, publish: Publish, namedRoute: Route): Ha
   client.publishes.add(logWrite, inbound, heldBytes);
   // The client cannot send more until these are stored.
   if (client.publishes.isFull) partition.endLinger?.();
-  if (publish.retain) client.publishes.markRetained();
+  // A later subscription must not get the client's retained message, or a device's own command, as a live one.
+  const { commands } = client.session;
+  if (publish.retain || (commands?.awaitsSubscription && commands.includes({ topicName: route.mqttTopic })))
+    client.publishes.delaySubscribe();
   if (client.context.hooks.published !== undefined) callPublishedHook(client, publish, route, logWrite);
   return undefined;
 }

@@ -56,8 +56,7 @@ export const subscribeHandler: PacketHandler = {
     const portion = { ...progress.packet, requests: nextPortion(all, progress.codes.length) };
     const limited = parseRequests(portion, client.context);
     const packet = client.isBridge ? withBridgeOptions(limited) : limited;
-    // A message that this client has just retained must reach the subscription as retained, not as live.
-    if (client.publishes.hasRetained) return client.publishes.settled();
+    if (client.publishes.delaysSubscribe) return client.publishes.settled();
     const repeated = repeatedFilters(client, packet);
     const preparing =
       refreshOffsets(client, packet, repeated.size > 0) ??

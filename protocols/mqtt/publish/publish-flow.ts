@@ -136,7 +136,7 @@ export class PublishFlow {
   #count = 0;
   #bytes = 0;
   #isCompleting = false;
-  #hasRetained = false;
+  #delaysSubscribe = false;
   #closed = false;
   #emptyWaiters: (() => void)[] | undefined;
 
@@ -163,14 +163,14 @@ export class PublishFlow {
     return this.#waiting?.isBlocking ? this.#waiting : undefined;
   }
 
-  /** Whether a retained publish may be among the pending ones. */
-  get hasRetained(): boolean {
-    return this.#hasRetained;
+  /** Whether a publish that must be stored before the next SUBSCRIBE may be among the pending ones. */
+  get delaysSubscribe(): boolean {
+    return this.#delaysSubscribe;
   }
 
-  /** Marks the publish that was just added as retained. */
-  markRetained(): void {
-    this.#hasRetained = true;
+  /** Call for the publish that was just added. */
+  delaySubscribe(): void {
+    this.#delaysSubscribe = true;
   }
 
   watchProgress(): void {
@@ -354,7 +354,7 @@ export class PublishFlow {
     if (this.#isCompleting || !this.#completeBatches()) return;
     this.#waiting?.advance();
     if (this.isEmpty) {
-      this.#hasRetained = false;
+      this.#delaysSubscribe = false;
       if (this.#emptyWaiters !== undefined) for (const resolve of this.#emptyWaiters) resolve();
       this.#emptyWaiters = undefined;
     }

@@ -53,7 +53,7 @@ export class Selection {
     }
     const { commands } = session;
     if (!isAccessEnforced && commands === undefined) return true;
-    // A device does not get its own commands back.
+    // A device's own messages do not wait for it as commands.
     if (commands && this.records.some(({ message }) => message.isFrom(session.clientIdBytes))) return false;
     this.#topics ??= new Set(this.records.map(({ topic }) => topic));
     for (const topic of this.#topics) {
