@@ -222,6 +222,28 @@ test('a backlog of many topics waits for memory, and delays no small one', async
   expect(memory.bytes).toBeLessThan(SHARED_TOPICS_MAX - OWN_TOPICS_MAX);
 });
 
+test('a fleet with large backlogs takes turns within the memory of its node', SLOW, async () => {
+  const names = numbers(17).map((id) => `gw${id}`);
+  const fleet = await start(DEFAULT, ...names);
+  const count = SHARED_TOPICS_MAX / 16;
+  await Promise.all(numbers(count).map((id) => send(fleet, `@all/${id}`, id)));
+  const acquire = spyOn(Semaphore.prototype, 'acquire');
+  const devices = [];
+  for (const name of names) {
+    const device = await fleet.logIn(name, { clean: true, properties: { receiveMaximum: 1 } }, 5);
+    await subscribe(device, 'commands/@all/#');
+    devices.push(device);
+    if (devices.length < names.length) await device.expect('publish');
+  }
+  const memory = acquire.mock.contexts[acquire.mock.calls.findIndex(([, topics]) => topics === count)];
+  await expect.poll(() => memory.hasWaiters, POLL).toBe(true);
+  expect([memory.bytes, devices.at(-1).messages()]).toEqual([SHARED_TOPICS_MAX, []]);
+  await powerOff(fleet, devices[0], names[0]);
+  await expectCommands(devices.at(-1), ...numbers(count));
+  for (const device of devices) device.socket.destroy();
+  await expect.poll(() => memory.bytes, POLL).toBe(0);
+});
+
 test('a sensor that never subscribes reads none of the broadcasts that wait for it', async () => {
   const fleet = await start(DEFAULT, 'sensor');
   await send(fleet, '@all', numbers(1000));

@@ -5,7 +5,9 @@ import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import type { IConnectPacket } from 'mqtt-packet';
+import { Fleet as AddedFleet, tomlOf } from '../../end-to-end/added-fleet.ts';
 import { run } from '../../helpers/child.ts';
+import { startCluster } from '../../helpers/cluster.ts';
 import { startConfiguredHub, temporaryDirectory } from '../../helpers/hub-process.ts';
 import { mergeToml } from '../../helpers/merge-toml.ts';
 import { LOOPBACK } from '../../helpers/ports.ts';
@@ -39,8 +41,12 @@ export interface Brokers {
 /** With an in-flight limit, Mosquitto lets QoS 0 overtake its queue, which would excuse the same in the hub. */
 const MOSQUITTO_SETTINGS = 'max_queued_messages 0\nmax_inflight_messages 0';
 
-/** @param program the path of a `polylog` script */
-export function withBrokers(program: string, fleet: Fleet, use: (brokers: Brokers) => Promise<void>) {
+/** @param program the path of a `polylog` script. Without it, the hub is a cluster of three nodes in this process */
+export function withBrokers(
+  program: string | undefined,
+  fleet: Fleet,
+  use: (brokers: Brokers) => Promise<void>,
+) {
   return withMosquitto(MOSQUITTO_SETTINGS, ({ port }) => {
     const mosquitto: Broker = {
       fleet,
@@ -48,7 +54,8 @@ export function withBrokers(program: string, fleet: Fleet, use: (brokers: Broker
       open: () => whenOpen(connect(port, LOOPBACK), 'connect'),
       addClient: async (clientId) => ({ clientId }),
     };
-    return withHub(program, fleet, (hub) => use({ hub, mosquitto }));
+    const useHub = (hub: Broker) => use({ hub, mosquitto });
+    return program === undefined ? withCluster(fleet, useHub) : withHub(program, fleet, useHub);
   });
 }
 
@@ -100,6 +107,26 @@ export async function withHub<Result>(
   } finally {
     remove();
   }
+}
+
+/** Each connection goes to the next node. */
+async function withCluster(fleet: Fleet, use: (hub: Broker) => Promise<void>): Promise<void> {
+  const cluster = await startCluster({ toml: `anonymous = true\n${tomlOf('keep_commands = "1d"')}` });
+  const nodes = new AddedFleet(() => cluster.nodes.map(({ broker }) => broker));
+  const loginOf = (username: string, clientId: string) => ({
+    clientId,
+    username,
+    password: Buffer.from('secret'),
+  });
+  await use({
+    fleet,
+    backend: loginOf('backend', 'backend'),
+    open: () => whenOpen(connect(nodes.port('mqtt'), LOOPBACK), 'connect'),
+    async addClient(name, isAdded) {
+      if (isAdded) await nodes.add(name);
+      return loginOf(isAdded ? name : 'admin', name);
+    },
+  }).finally(() => cluster.stop());
 }
 
 async function whenOpen(socket: Socket, event: string): Promise<Socket> {

@@ -14,10 +14,13 @@ const program = /^[0-9a-f]+$/.test(chosen) ? await releasedProgram(chosen) : cho
 /** Shrinking plays a script up to 150 times, so a run shrinks each kind of fault once. */
 const shrunkKinds = new Set<string>();
 
-describe.each(Object.keys(FLEETS))('the %s fleet', (name) => {
+describe.each([
+  ...Object.entries(FLEETS).map(([name, fleet]) => [name, fleet, program] as const),
+  ['clustered', FLEETS.default, undefined] as const,
+])('the %s fleet', (name, fleet, script) => {
   let brokers: Brokers;
   aroundAll((runTests) =>
-    withBrokers(program, FLEETS[name], (started) => {
+    withBrokers(script, fleet, (started) => {
       brokers = started;
       return runTests();
     }),
