@@ -1,6 +1,6 @@
 // Reads a device's waiting commands, to find the end of each topic. It needs memory for each topic, not for each command.
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
-import type { Hub, Partition } from '../../port/index.ts';
+import type { Partition } from '../../port/index.ts';
 import {
   type Queue,
   type QueuedMessage,
@@ -12,15 +12,13 @@ import type { RetainedMessages } from '../retained/retained-messages.ts';
 import type { CommandScope } from '../session/command-listener.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { preparedSubscription } from './command-filters.ts';
-import { commandOf, refreshRetained, retentionOf } from './retained-commands.ts';
+import { currentCommandOf, type RetainedHost, refreshRetained } from './retained-commands.ts';
 import { type Command, extendEnd, type TopicEnd } from './rules.ts';
 
 const NODES_PER_CHECK = 256;
 
-export interface BacklogHost {
-  readonly hub: Hub;
+export interface BacklogHost extends RetainedHost {
   readonly queues: Queues;
-  readonly retained: RetainedMessages;
 }
 
 export interface BacklogSource extends Pick<StoredQueue, 'subscriptions' | 'cursors' | 'owner'> {
@@ -87,10 +85,7 @@ export class Backlog {
         const mayWait = message.retain || this.topics.has(topic) || owed.has(topic);
         if (!mayWait || !kept?.includes(message)) return true;
       }
-      const command = commandOf(
-        origin,
-        retentionOf(host, origin, () => retained.find(topic)?.entry),
-      );
+      const command = currentCommandOf(host, origin);
       isStopped = !visitor(command, this.add(command), isPassed);
       return !isStopped;
     };

@@ -1,5 +1,8 @@
 // Where a device's own subscriptions began. The commands before that point waited only because the hub kept them.
+import { mappingOf } from '../../mapping/hub-mapping.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
+import type { Hub, Partition } from '../../port/index.ts';
+import { readableEndOf } from '../reader/log-reads.ts';
 import type { StoredClaim } from '../state-records/held-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { isSamePartition } from '../state-records/stamped-position.ts';
@@ -8,6 +11,13 @@ import type { Lifetime } from './lifetime.ts';
 export interface Claim extends StoredClaim {
   /** That of the SUBSCRIBE. A stored claim has none. */
   readonly lifetime?: Lifetime | undefined;
+}
+
+export function readableEndsOf(hub: Hub, partitions: readonly Partition[]): LogPosition[] {
+  const { mappings } = mappingOf(hub);
+  return partitions
+    .map((log) => ({ topicId: log.topicId, partition: log.partition, offset: readableEndOf(log, mappings) }))
+    .filter(({ offset }) => offset > 0);
 }
 
 export function isBefore(position: LogPosition, ends: readonly LogPosition[]): boolean {

@@ -48,6 +48,7 @@ export class CommandQueue implements CommandListener<Session> {
   readonly isTransient: boolean;
   readonly isFirstConnection: boolean;
   readonly pause = new CommandPause();
+  readonly sender: CommandSender;
   readonly #session: Session;
   readonly #host: HeldHost;
   readonly #isKept: boolean;
@@ -56,7 +57,6 @@ export class CommandQueue implements CommandListener<Session> {
   readonly #topics: CommandTopics;
   readonly #commands: CommandTopics;
   readonly #held: HeldCommands;
-  readonly #sender: CommandSender;
   /** See `QueueNotes.declinedFilters`. */
   #declined: readonly string[];
   /** The declined filters that have filled the held commands. Their unmatched commands are dropped until the next SUBSCRIBE. */
@@ -92,7 +92,7 @@ export class CommandQueue implements CommandListener<Session> {
     this.#permanent = startsClean ? baseFilters(host.hub, session.clientId) : [];
     const notes = stored.delivery.notes ?? {};
     this.#declined = notes.declinedFilters ?? NO_FILTERS;
-    this.#sender = new CommandSender(session, notes, host, {
+    this.sender = new CommandSender(session, notes, host, {
       commands: this.#commands,
       kept: isKept || prepared.length > 0 ? this.#topics : undefined,
       held: () => this.#held.toStored(),
@@ -102,7 +102,7 @@ export class CommandQueue implements CommandListener<Session> {
     this.#held = new HeldCommands(session, stored.delivery.held ?? [], host, {
       pause: this.pause,
       deliveryOf: (topic) => this.#ownDelivery(topic),
-      sender: this.#sender,
+      sender: this.sender,
     });
     if (isPrepared) return;
     const hasWaited = [...this.#filters.values()].some((count) => count > 0);
@@ -119,28 +119,18 @@ export class CommandQueue implements CommandListener<Session> {
   }
 
   get isSending(): boolean {
-    return this.#held.blocksStream || this.#sender.pending !== undefined;
+    return this.#held.blocksStream || this.sender.pending !== undefined;
   }
 
   get hasOldBacklog(): boolean {
     const { cursors } = this.#host.queues.ofSession(this.#session);
     const isOld = ({ source, offset, offlineEnd }: QueueCursor) =>
-      offset < offlineEnd || this.#sender.precedesClaim(toLogPosition(source, offset));
+      offset < offlineEnd || this.sender.precedesClaim(toLogPosition(source, offset));
     return cursors.some(isOld) || this.#held.hasOldDue;
   }
 
-  expiresInFlight(origin: Origin): boolean {
-    const record = origin as DecodedRecord;
-    return this.#commands.includes(record.message) && this.#sender.expiresInFlight(record);
-  }
-
-  onResending(origin: Origin, packetId: number): void {
-    const record = origin as DecodedRecord;
-    if (this.#commands.includes(record.message)) this.#sender.noteResending(record, packetId);
-  }
-
   prepare(): Promise<void> | undefined {
-    const { lookAhead } = this.#sender;
+    const { lookAhead } = this.sender;
     lookAhead.begin();
     return this.#session.inFlight.size > 0 ? lookAhead.read() : undefined;
   }
@@ -169,10 +159,7 @@ export class CommandQueue implements CommandListener<Session> {
     const hasPassed = this.#held.count + this.#session.inFlight.size > 0;
     const declinedFilters = this.#declined.filter((filter) => this.#filters.has(filter));
     const notes = {
-      ...this.#sender.toStored(hasPassed, {
-        isTransient: this.isTransient,
-        hasSubscribed: this.#phase === 'finished',
-      }),
+      ...this.sender.toStored(hasPassed, this.#phase === 'finished'),
       ...(declinedFilters.length > 0 && { declinedFilters }),
     };
     return Object.keys(notes).length > 0 ? notes : undefined;
@@ -181,10 +168,6 @@ export class CommandQueue implements CommandListener<Session> {
   keepsOffline(origin: Origin): boolean {
     const record = origin as DecodedRecord;
     return this.includes(record.message) && !this.#isReplay(record);
-  }
-
-  isOutdated(topic: string, retained: Origin): boolean {
-    return this.#sender.retained.isOutdated(topic, retained);
   }
 
   toStored(subscription: StoredSubscription): StoredSubscription {
@@ -201,7 +184,7 @@ export class CommandQueue implements CommandListener<Session> {
     const isPrepared = this.#unclaimed.some((filter) => matchesFilter(filter, topic));
     const own = isPrepared ? this.#ownDelivery(topic) : matched;
     if (this.#isEcho(record)) {
-      if (own === undefined || this.#sender.hasWaited(record, record.wasOffline)) return true;
+      if (own === undefined || this.sender.hasWaited(record, record.wasOffline)) return true;
     } else if (own === undefined) return this.#isReplay(record) || this.#passOver(record);
     else if (this.#commands.includes(message) && !this.#isReplay(record))
       return this.#offerCommand(record, own);
@@ -210,7 +193,7 @@ export class CommandQueue implements CommandListener<Session> {
 
   #offerCommand(record: DecodedRecord, delivery: Delivery<Session>): boolean {
     const session = this.#session;
-    const sender = this.#sender;
+    const sender = this.sender;
     const { message, wasOffline } = record;
     // The held commands are stored as sent first, so that no crash repeats one.
     const isHeld =
@@ -224,7 +207,7 @@ export class CommandQueue implements CommandListener<Session> {
   }
 
   allowsRuns(topicName: string, hasQos: boolean): boolean {
-    if ((hasQos && this.includes({ topicName })) || this.#sender.isExposed(topicName)) return false;
+    if ((hasQos && this.includes({ topicName })) || this.sender.isExposed(topicName)) return false;
     const own = this.#ownDelivery(topicName);
     return own !== undefined && own.noLocalOverride === undefined;
   }
@@ -241,7 +224,7 @@ export class CommandQueue implements CommandListener<Session> {
     const wanted = this.#filtersOf(this.#held.onSubscribed(granted), this.#declined);
     if (wanted.length > 0) this.#declined = this.#declined.filter((filter) => !wanted.includes(filter));
     const hasWaiting = this.#held.count > 0 || !this.#host.dispatchers.currentPoint(this.#session).isPassed();
-    this.#sender.onSubscribed(hasWaiting ? added : []);
+    this.sender.onSubscribed(hasWaiting ? added : []);
     this.#session.lag?.resume();
   }
 
@@ -253,7 +236,7 @@ export class CommandQueue implements CommandListener<Session> {
 
   release(filter: string): boolean | undefined {
     this.#hasMovedOn = true;
-    this.#sender.onUnsubscribed(filter);
+    this.sender.onUnsubscribed(filter);
     if (this.#phase !== 'subscribing') this.#beginSubscribing();
     this.#session.lag?.resume();
     if (this.isUnclaimed(filter)) return false;
@@ -280,7 +263,7 @@ export class CommandQueue implements CommandListener<Session> {
   end(): void {
     this.#fullTimer?.cancel();
     this.#held.stop();
-    this.#sender.lookAhead.clear();
+    this.sender.lookAhead.clear();
     this.pause.end();
     if (this.#phase === 'new') return;
     // Newer unmatched commands must not keep the filters of a persistent session beyond their own count.
@@ -314,7 +297,7 @@ export class CommandQueue implements CommandListener<Session> {
   /** Handles a command that none of the device's own filters matches. */
   #passOver(record: DecodedRecord): boolean {
     if (this.#phase === 'new') return false;
-    const fate = this.#sender.decide(record, undefined, record.wasOffline, false);
+    const fate = this.sender.decide(record, undefined, record.wasOffline, false);
     if (fate !== 'send') return fate !== 'wait' && record.drop(this.#session, fate);
     const topics = new Set([record.message.topicName]);
     if (this.#phase !== 'subscribing' || this.#filtersOf(topics, this.#overflowed).length > 0)
@@ -353,7 +336,7 @@ export class CommandQueue implements CommandListener<Session> {
   #finish(): void {
     this.#fullTimer?.cancel();
     this.#phase = 'retiring';
-    this.#sender.retained.forgetOutdated();
+    this.sender.retained.forgetOutdated();
     this.#dropUnmatched(0);
     this.#retire(0);
     this.#session.lag?.resume();

@@ -1,10 +1,8 @@
 // Applies the rules to the commands of a connected device, and sends them. It serves the session's cursors, its held
 // commands and its resends.
 import { LazyMap } from '../../../storage/base/lazy-map.ts';
-import { mappingOf } from '../../mapping/hub-mapping.ts';
 import { packetLength } from '../packets/publish-writer.ts';
 import type { DecodedRecord } from '../reader/decoded-record.ts';
-import { readableEndOf } from '../reader/log-reads.ts';
 import { deliveredQos } from '../reader/rule.ts';
 import type { Session } from '../session/session.ts';
 import { owedNotesOf, owedTopicsOf, type QueueNotes } from '../state-records/held-record.ts';
@@ -12,13 +10,13 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import { type StampedPosition, stampedPositionOf } from '../state-records/stamped-position.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { Origin } from '../subscriptions/log-source.ts';
-import { type Claim, claimOf, isBefore } from './claims.ts';
+import { type Claim, claimOf, isBefore, readableEndsOf } from './claims.ts';
 import type { Lifetime } from './lifetime.ts';
 import { LookAhead, type LookAheadHost, type LookAheadOwner } from './look-ahead.ts';
 import { OwedTopics } from './owed-topics.ts';
 import type { RecentDevices } from './recent-devices.ts';
 import { RepeatableCommands } from './repeatable-commands.ts';
-import { commandOf, RetainedCommands, retentionOf } from './retained-commands.ts';
+import { commandOf, RetainedCommands } from './retained-commands.ts';
 import { type Fate, fateOf, hasLater } from './rules.ts';
 
 const WRITE_INTERVAL_MS = 1000;
@@ -82,7 +80,7 @@ export class CommandSender {
     const lifetime = this.#owner.lifetime();
     this.#latestLifetime = lifetime;
     const filters = added.filter((filter) => this.#owner.commands.partsOf(filter).length > 0);
-    const ends = filters.length > 0 ? this.#logEnds() : [];
+    const ends = filters.length > 0 ? readableEndsOf(this.#host.hub, this.lookAhead.partitions) : [];
     for (const filter of filters) {
       this.#claims.delete(filter);
       this.#claims.set(filter, { filter, ends, lifetime });
@@ -95,10 +93,7 @@ export class CommandSender {
   }
 
   /** @param hasPassed whether commands behind the cursors have yet to be sent or acknowledged */
-  toStored(
-    hasPassed: boolean,
-    { isTransient, hasSubscribed }: { isTransient: boolean; hasSubscribed: boolean },
-  ): QueueNotes {
+  toStored(hasPassed: boolean, hasSubscribed: boolean): QueueNotes {
     if (!hasPassed && this.pending === undefined && this.lookAhead.isPassed) {
       if (hasSubscribed) this.#claims.clear();
       this.#oversized = this.#possiblyOwed = undefined;
@@ -107,7 +102,7 @@ export class CommandSender {
       return {};
     }
     const claims = [...this.#claims.values()].flatMap(({ filter, ends }) =>
-      !isTransient && this.#owner.isOwn(filter) ? { filter, ends } : [],
+      !this.#session.commands?.isTransient && this.#owner.isOwn(filter) ? { filter, ends } : [],
     );
     return {
       ...owedNotesOf(this.owed.toStored(), this.#possiblyOwed),
@@ -146,11 +141,10 @@ export class CommandSender {
     if (!this.lookAhead.isReady(record, isSending)) return 'wait';
     const qos = delivery ? deliveredQos(this.#session, delivery, message) : 0;
     const isForMqtt = delivery !== undefined && claim === undefined && (qos > 0 || !wasOffline);
-    const retention = isForMqtt ? retentionOf(this.#host, record) : this.retained.retentionOf(record);
-    if (retention === 'wait') return retention;
+    const command = isForMqtt ? commandOf(this.#host.hub, record) : this.retained.commandOf(record);
+    if (command === 'wait') return command;
     const isQueued = isForMqtt && qos > 0 && !this.#session.commands?.isTransient;
     const state = this.lookAhead.stateOf(topic);
-    const command = commandOf(record, retention);
     const isOwed = this.owed.has(topic) || (!isNext && state?.first !== undefined);
     const fate = fateOf(
       command,
@@ -164,7 +158,8 @@ export class CommandSender {
 
   /** Whether the lifetime keeps a resumed session from sending an unacknowledged command again. */
   expiresInFlight(record: DecodedRecord): boolean {
-    const command = commandOf(record, retentionOf(this.#host, record));
+    if (!this.#owner.commands.includes(record.message)) return false;
+    const command = commandOf(this.#host.hub, record);
     const isOverdue = !!this.#lifetime?.hasEnded(command.stamp, true);
     const wait = { wasOffline: false, isOverdue, isOwed: this.owed.has(command.topic) };
     return fateOf(command, wait, this.lookAhead.stateOf(command.topic)) !== 'send';
@@ -172,15 +167,11 @@ export class CommandSender {
 
   /** Call just before a resumed session sends a command again. */
   noteResending(record: DecodedRecord, packetId: number): void {
+    if (!this.#owner.commands.includes(record.message)) return;
     const topic = record.message.topicName;
-    this.#noteSent(topic, this.#storeBeforeSending(record), packetId);
+    if (this.#storeBeforeSending(record)) this.owed.add(topic);
+    else this.owed.noteLastSent(topic, packetId);
     this.repeatable.add(topic, packetId);
-  }
-
-  /** Call when the cursors pass a command that is not sent yet. */
-  noteHeld(record: DecodedRecord): void {
-    const entryOf = () => this.#host.retained.find(record.message.topicName)?.entry;
-    this.lookAhead.noteHeld(commandOf(record, retentionOf(this.#host, record, entryOf)));
   }
 
   /** Call before the write that stores a command as sent at QoS 0. */
@@ -214,7 +205,10 @@ export class CommandSender {
   /** The device has left a command unacknowledged in all of its attempts. */
   noteGivenUp(record: DecodedRecord): void {
     if (!this.#isLarge(record)) return;
-    this.#oversized = { bytes: payloadBytesOf(record), ends: this.#logEnds() };
+    this.#oversized = {
+      bytes: payloadBytesOf(record),
+      ends: readableEndsOf(this.#host.hub, this.lookAhead.partitions),
+    };
     this.#host.oversized.add(this.#session.clientId, this.#oversized.bytes);
   }
 
@@ -245,8 +239,8 @@ export class CommandSender {
     subscription?.noteSent(topic);
     if (qos > 0 && session.inFlight.size === inFlightCount) return true;
     const packetId = qos === 0 ? 0 : session.inFlight.lastPacketId;
-    if (isOverruled || !this.#hasLater(topic, stampedPositionOf(record)))
-      this.#noteSent(topic, isOverruled, packetId);
+    if (isOverruled) this.owed.add(topic);
+    else if (!this.#hasLater(topic, stampedPositionOf(record))) this.owed.noteLastSent(topic, packetId);
     if (qos === 1) this.repeatable.add(topic, packetId, wasStored);
     else this.repeatable.overtake(topic);
     return true;
@@ -258,11 +252,6 @@ export class CommandSender {
     if (!this.#hasLater(topic, stampedPositionOf(record))) return false;
     if (!this.owed.isListed(topic)) this.#session.durable!.hold(NO_PACKET);
     return true;
-  }
-
-  #noteSent(topic: string, isOverruled: boolean, packetId: number): void {
-    if (isOverruled) this.owed.add(topic);
-    else this.owed.noteLastSent(topic, packetId);
   }
 
   #hasLater(topic: string, position: StampedPosition): boolean {
@@ -285,13 +274,6 @@ export class CommandSender {
     return (
       packetLength(message.topic.length + 2 + propertyBytes + payloadBytesOf(record)) > SMALL_PACKET_BYTES_MAX
     );
-  }
-
-  #logEnds(): LogPosition[] {
-    const { mappings } = mappingOf(this.#host.hub);
-    return this.lookAhead.partitions.map((log) => {
-      return { topicId: log.topicId, partition: log.partition, offset: readableEndOf(log, mappings) };
-    });
   }
 }
 

@@ -13,7 +13,7 @@ import { Backlog, type BacklogHost } from './backlog.ts';
 import { claimOf } from './claims.ts';
 import { allCommandTopics, storedCommandTopics } from './command-filters.ts';
 import { Lifetime } from './lifetime.ts';
-import { commandOf, retentionOf } from './retained-commands.ts';
+import { currentCommandOf } from './retained-commands.ts';
 import { type Command, fateOf, hasLater } from './rules.ts';
 
 export type StoredCommands = Pick<
@@ -47,7 +47,7 @@ export class Forecasts {
    */
   async of(clientId: string, stored: StoredCommands, isFinal = false): Promise<Forecast | undefined> {
     const host = this.#host;
-    const { hub, retained } = host;
+    const { hub } = host;
     const { notes, held = [], inFlight = [] } = stored;
     const kept = storedCommandTopics(hub, this.#settings, clientId, stored.owner);
     if (kept === undefined && !isAddedDevice(hub, clientId, stored.owner)) return undefined;
@@ -87,10 +87,7 @@ export class Forecasts {
     return ({ origin, mqttTopic, verdict }) => {
       const mayWait = verdict === 'send' || (verdict === 'offline' && kept !== undefined);
       if (!mayWait || !commands.includes(origin.message)) return verdict;
-      const command = commandOf(
-        origin,
-        retentionOf(host, origin, () => retained.find(mqttTopic)?.entry),
-      );
+      const command = currentCommandOf(host, origin);
       const first = backlog.topics.get(mqttTopic)?.first;
       const followsSent = first !== undefined && hasLater(first, command);
       return decide(command, owedTopics.has(mqttTopic) || followsSent || (isFinal && !isComplete));

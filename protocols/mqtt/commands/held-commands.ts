@@ -80,29 +80,15 @@ export class HeldCommands {
     this.#session = session;
     this.#host = host;
     this.#owner = owner;
-    this.#entries = stored.map((command) => {
-      return {
-        command,
-        topic: undefined,
-        qos: 0,
-        stamp: 0,
-        wasOffline: true,
-        isDue: false,
-        isAnnounced: false,
-      };
-    });
+    const unread = { topic: undefined, qos: 0, stamp: 0, wasOffline: true, isDue: false, isAnnounced: false };
+    this.#entries = stored.map((command) => ({ command, ...unread }));
   }
 
   get count(): number {
     return this.#entries.length;
   }
 
-  /** Whether a command is due, or may be once it has been read. */
-  get hasDue(): boolean {
-    return this.#entries.some(({ topic, isDue }) => topic === undefined || isDue);
-  }
-
-  /** Like {@link hasDue}, for the commands from before the connection or a SUBSCRIBE. */
+  /** Whether a command from before the connection or a SUBSCRIBE is due, or may be once it has been read. */
   get hasOldDue(): boolean {
     return this.#entries.some(
       ({ command, topic, isDue, wasOffline }) =>
@@ -150,7 +136,7 @@ export class HeldCommands {
     };
     this.#entries.push({ command, topic, qos, stamp, wasOffline, isDue, isAnnounced: false });
     this.#recount();
-    this.#owner.sender.noteHeld(record);
+    this.#owner.sender.lookAhead.noteHeld(record);
     this.#session.noteSkipped(record.logSource!);
     if (isDue) this.#wake();
     return true;
@@ -212,7 +198,7 @@ export class HeldCommands {
   }
 
   get #hasWork(): boolean {
-    return !this.#isStopped && this.hasDue;
+    return !this.#isStopped && this.#entries.some(({ topic, isDue }) => topic === undefined || isDue);
   }
 
   #wake(): void {

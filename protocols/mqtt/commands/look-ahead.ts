@@ -11,6 +11,7 @@ import { isSamePartition } from '../state-records/stamped-position.ts';
 import { sessionCursor } from '../subscriptions/log-source.ts';
 import { Backlog, type BacklogHost, type BacklogSource, type TopicState } from './backlog.ts';
 import type { OwedTopics } from './owed-topics.ts';
+import { currentCommandOf } from './retained-commands.ts';
 import type { Command } from './rules.ts';
 
 /** A backlog with more topics waits for room in the node's {@link SHARED_TOPICS_MAX}. */
@@ -81,8 +82,10 @@ export class LookAhead {
   }
 
   /** Call when the cursors pass a command that is not sent yet. */
-  noteHeld(command: Command): void {
-    if (this.stateOf(command.topic) !== undefined) this.#backlog!.add(command).first ??= command;
+  noteHeld(record: DecodedRecord): void {
+    if (this.stateOf(record.message.topicName) === undefined) return;
+    const command = currentCommandOf(this.#host, record);
+    this.#backlog!.add(command).first ??= command;
   }
 
   /** @param isSending whether the commands that have arrived since the last read matter too */

@@ -1,12 +1,12 @@
 // Builds the session in which commands wait for a device's first connection.
 import { mappingOf } from '../../mapping/hub-mapping.ts';
-import type { Hub, Partition, Principal } from '../../port/index.ts';
+import type { Hub, Principal } from '../../port/index.ts';
 import type { SessionChanges } from '../persistence/session-store.ts';
-import { readableEndOf } from '../reader/log-reads.ts';
 import { OVERRIDES_MIN } from '../state-records/cursor-changes.ts';
 import { encodeCursors, type StoredDelivery } from '../state-records/delivery-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { NEVER_EXPIRES, SESSION_NUMBER_LIMIT } from '../state-records/session-records.ts';
+import { readableEndsOf } from './claims.ts';
 import { baseFilters, preparedSubscription } from './command-filters.ts';
 
 export interface QueueStart extends Pick<SessionChanges, 'sharedSnapshot'> {
@@ -17,24 +17,14 @@ export interface QueueStart extends Pick<SessionChanges, 'sharedSnapshot'> {
 
 /** The current log ends, which the devices of one round share. Rejects if that of a partition with commands is unknown. */
 export async function findQueueStart(hub: Hub, names: readonly string[]): Promise<QueueStart> {
-  const { mappings, scopes } = mappingOf(hub);
-  const scope = scopes.of(names.flatMap((name) => baseFilters(hub, name)));
+  const scope = mappingOf(hub).scopes.of(names.flatMap((name) => baseFilters(hub, name)));
   const stale = (await hub.cluster.multiNode?.dataPlane.refreshScope(scope)) ?? [];
   if (stale.length > 0 || scope.partitions.some(({ hasKnownEnd }) => !hasKnownEnd))
     throw new Error('A partition that stores commands is unavailable');
-  const endsOf = (partitions: readonly Partition[]) =>
-    partitions
-      .map((log) => ({
-        topicId: log.topicId,
-        partition: log.partition,
-        offset: readableEndOf(log, mappings),
-      }))
-      .filter(({ offset }) => offset > 0);
-  const positions = endsOf(
-    hub.topics.list().flatMap(({ internal, partitions }) => (internal ? [] : partitions)),
-  );
+  const partitions = hub.topics.list().flatMap((topic) => (topic.internal ? [] : topic.partitions));
+  const positions = readableEndsOf(hub, partitions);
   const delivery = { cursors: positions, lastPacketId: 0, inFlight: [] };
-  const commandEnds = endsOf(scope.partitions);
+  const commandEnds = readableEndsOf(hub, scope.partitions);
   if (positions.length <= OVERRIDES_MIN) return { delivery, commandEnds };
   const id = hub.random.uuid();
   return {

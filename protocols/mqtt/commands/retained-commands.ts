@@ -21,38 +21,31 @@ import type { Command } from './rules.ts';
 /** After this time, a retained index that is behind the logs is used as it is. */
 const REFRESH_MS_MAX = 2000;
 
-interface RetainedHost {
+type EntryLookup = (topic: string) => RetainedEntry | undefined;
+
+export interface RetainedHost {
   readonly hub: Hub;
   readonly retained: RetainedMessages;
 }
 
-export function commandOf(record: DecodedRecord, retention: Command['retention']): Command {
-  const { source, offset, stamp } = record;
+/** @param entryOf returns the topic's retained message. Omit it where MQTT delivers replaced values too */
+export function commandOf(hub: Hub, record: DecodedRecord, entryOf?: EntryLookup): Command {
   const { topicName: topic, qos, remainingMs } = record.message;
   const expiry = remainingMs <= 0 ? 'passed' : Number.isFinite(remainingMs) ? 'pending' : 'none';
-  return {
-    topicId: source.topicId,
-    partition: source.partition,
-    offset,
-    stamp,
-    topic,
-    qos,
-    expiry,
-    retention,
-  };
+  return { ...stampedPositionOf(record), topic, qos, expiry, retention: retentionOf(hub, record, entryOf) };
 }
 
-/** @param entryOf returns the topic's retained message. Omit it where MQTT delivers replaced values too */
-export function retentionOf(
-  { hub }: RetainedHost,
-  record: DecodedRecord,
-  entryOf?: () => RetainedEntry | undefined,
-): Command['retention'] {
-  const { retain, payloadStart, payloadEnd } = record.message;
+/** Like {@link commandOf}, according to the retained index as it is now. */
+export function currentCommandOf({ hub, retained }: RetainedHost, record: DecodedRecord): Command {
+  return commandOf(hub, record, (topic) => retained.find(topic)?.entry);
+}
+
+function retentionOf(hub: Hub, record: DecodedRecord, entryOf?: EntryLookup): Command['retention'] {
+  const { retain, payloadStart, payloadEnd, topicName } = record.message;
   if (!retain) return 'none';
   if (payloadStart === payloadEnd) return entryOf ? 'withdrawn' : 'current';
   const position = stampedPositionOf(record);
-  const entry = entryOf?.();
+  const entry = entryOf?.(topicName);
   if (entry !== undefined && isSamePosition(position, stampedPositionOf(entry))) return 'current';
   if (hub.unretained.includes(position)) return 'none';
   if (entryOf === undefined) return 'current';
@@ -98,15 +91,14 @@ export class RetainedCommands {
     return outdated !== undefined && isSamePosition(outdated, positionOfOrigin(entry));
   }
 
-  retentionOf(record: DecodedRecord): Command['retention'] | 'wait' {
+  /** Compares a retained command with the value that a new subscription gets, or else with the current one. */
+  commandOf(record: DecodedRecord): Command | 'wait' {
     const { topicName: topic, retain } = record.message;
-    if (!retain) return 'none';
-    const subscriptions = this.#loadSubscriptions();
+    const subscriptions = retain ? this.#loadSubscriptions() : [];
     if (subscriptions === undefined) return 'wait';
     const first = subscriptions.find((each) => each.matches(topic));
-    if (first !== undefined) return retentionOf(this.#host, record, () => first.entryOf(topic));
-    if (this.#isRefreshed)
-      return retentionOf(this.#host, record, () => this.#host.retained.find(topic)?.entry);
+    if (first !== undefined) return commandOf(this.#host.hub, record, () => first.entryOf(topic));
+    if (!retain || this.#isRefreshed) return currentCommandOf(this.#host, record);
     this.#isRefreshed = true;
     this.#run(refreshRetained(this.#host, this.#session.subscriptions.keys()));
     return 'wait';

@@ -16,6 +16,8 @@ import { unacknowledgedCommands } from '../state-records/delivery-record.ts';
 import { isOwedChunk } from '../state-records/held-record.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
+import { positionOfOrigin } from '../subscriptions/log-source.ts';
+import { isBefore } from './claims.ts';
 import {
   allCommandTopics,
   baseFilters,
@@ -82,7 +84,10 @@ export class StoredQueues implements DeviceQueues {
       !stored.ended?.length &&
       inFlight.every(({ commandSends }) => commandSends) &&
       stored.subscriptions.every(({ filter }) => kept.some((each) => coversFilter(each.filter, filter)));
-    const keeps = (item: QueuedMessage) => kept.some((each) => isQueuedBy(each, item));
+    const keeps = ({ mqttTopic, origin }: QueuedMessage) =>
+      kept.some(
+        (each) => matchesFilter(each.filter, mqttTopic) && !isBefore(positionOfOrigin(origin), each.starts),
+      );
     const problem = isOnlyCommands ? undefined : await ended.dropMessages(store, clientId, reason, keeps);
     if (problem !== undefined) return problem;
     const { disconnectedAtMs } = stored.session;
@@ -179,14 +184,4 @@ export class StoredQueues implements DeviceQueues {
       base: null,
     };
   }
-}
-
-function isQueuedBy(
-  { filter, starts }: StoredSubscription,
-  { partition, offset, mqttTopic }: QueuedMessage,
-): boolean {
-  const start = starts.find(
-    (each) => each.topicId === partition.topicId && each.partition === partition.partition,
-  );
-  return offset >= (start?.offset ?? 0) && matchesFilter(filter, mqttTopic);
 }

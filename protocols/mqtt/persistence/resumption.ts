@@ -156,7 +156,7 @@ function resend(
   if (!reactivatePublish(session, packetId)) return undefined;
   // A QoS 2 exchange is completed, because the client may hold its packet ID [MQTT-4.3.3-7].
   const mayDrop = awaited === 'puback';
-  const isExpired = !retain && record !== undefined && session.commands?.expiresInFlight(record);
+  const isExpired = !retain && record !== undefined && session.commands?.sender.expiresInFlight(record);
   if (!session.mayRead(topicName, kafkaTopic)) session.abandon(packetId, 'not-authorized', message);
   else if (mayDrop && (isExpired || message.remainingMs <= 0)) session.abandon(packetId, 'expired', message);
   else if (mayDrop && isTooOld) {
@@ -167,7 +167,7 @@ function resend(
       ...WITHOUT_SUBSCRIPTION,
       subscriber: session,
     };
-    if (record !== undefined) session.commands?.onResending(record, packetId);
+    if (record !== undefined) session.commands?.sender.noteResending(record, packetId);
     session.redeliver(message, packetId, retain, delivery);
   }
   return undefined;

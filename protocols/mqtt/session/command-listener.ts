@@ -26,18 +26,18 @@ export interface CommandListener<Session> extends CommandScope {
   /** Whether messages from before the connection or a SUBSCRIBE have yet to be sent. */
   readonly hasOldBacklog: boolean;
   readonly pause: CommandPause;
+  /** See commands/command-sender.ts. Its records are decoded ones. */
+  readonly sender: {
+    expiresInFlight(record: Origin): boolean;
+    noteResending(record: Origin, packetId: number): void;
+    readonly retained: { isOutdated(topic: string, entry: Origin): boolean };
+  };
   /** Call once the cursors are restored. Nothing may be sent until it resolves. Never rejects. */
   prepare(): Promise<void> | undefined;
-  /** Whether the lifetime has ended for the decoded record of an in-flight message. */
-  expiresInFlight(record: Origin): boolean;
-  /** Call before a resumed session sends an in-flight message again. */
-  onResending(record: Origin, packetId: number): void;
   /** Call once the in-flight messages have been resent. */
   start(): void;
   /** Whether to {@link offer} a decoded QoS 0 record, although it arrived while the device was offline. */
   keepsOffline(record: Origin): boolean;
-  /** Whether the device has just received this retained message, and then a newer command that had waited. */
-  isOutdated(topic: string, retained: Origin): boolean;
   /** Sends, holds or drops the decoded record at the session's cursor. After false, `Lag.resume` follows. */
   offer(record: Origin, matched: Delivery<Session>): boolean;
   /** Whether {@link offer} would simply send the messages of this topic at QoS 0, while `isSending` is false. */
