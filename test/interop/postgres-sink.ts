@@ -101,6 +101,48 @@ const missingPartition = postgresCase('waits for a missing table partition', asy
   });
 });
 
+const givenUp = postgresCase(
+  'sends 21.5 again after a kill and a change of its column',
+  async (server, keys) => {
+    await server.query(`CREATE TABLE history (id integer, temp integer);
+    CREATE TABLE latest (id integer PRIMARY KEY, temp integer)`);
+    const shared = { topics: ['plant'], columns: columnsOf({ id: 'value.id', temp: 'value.temp' }) };
+    const sinks = [sinkOf(keys, 'history', shared), sinkOf(keys, 'latest', { ...shared, upsert: ['id'] })];
+    const { path, remove } = temporaryDirectory();
+    const start = async () => new SinkHub(await startHubProcess(path, stringify({ sink: sinks })), path);
+    let hub = await start();
+    try {
+      const readings = [
+        [1, 20],
+        [1, 21.5],
+        [2, 22.5],
+        [1, 23],
+      ];
+      await hub.produce('plant', json(...readings.map(([id, temp]) => ({ id, temp }))));
+      for (const { name } of sinks) await hub.untilView({ lag: 0 }, name);
+      await hub.process.kill();
+      hub = await start();
+      await hub.untilView({ state: 'running', givenUp: 2, skipped: 2, lag: 0 }, 'history');
+      match((await hub.command('status')).output, /"history" has not delivered some records: 2 rejected/);
+      for (const { name } of sinks) {
+        await server.query(`ALTER TABLE ${name} ALTER temp TYPE numeric`);
+        await hub.command(`sinks redrive ${name}`);
+        await hub.untilView({ state: 'running', givenUp: 0, lag: 0 }, name);
+      }
+      deepEqual((await server.query('SELECT temp FROM history ORDER BY 1')).flat(), [
+        '20',
+        '21.5',
+        '22.5',
+        '23',
+      ]);
+      deepEqual((await server.query('SELECT temp FROM latest ORDER BY id')).flat(), ['23', '22.5']);
+    } finally {
+      await hub.process.kill();
+      remove();
+    }
+  },
+);
+
 const keyTopics = postgresCase('stores the MQTT topic that a Kafka key selects', async (server, keys) => {
   const directory = temporaryDirectory();
   const run = async (config: object, use: (hub: SinkHub) => Promise<void>) => {
@@ -319,6 +361,7 @@ export const postgresSinkCases: readonly InteropCase[] = [
   wrongSettings,
   badRecords,
   missingPartition,
+  givenUp,
   keyTopics,
   clearedState,
   rehearsal,
