@@ -21,6 +21,8 @@ export const FEATURE_LEVELS = {
   'bridge-qos-2': 10,
   /** An older node would deliver a command that `mqtt.keep_commands` has expired. */
   'kept-lifetime': 10,
+  /** An older node refuses a device view with `removedAtMs`, and replays a former device's messages to its successor. */
+  'former-devices': 10,
 } as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;

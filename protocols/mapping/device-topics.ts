@@ -43,6 +43,11 @@ export class DeviceTopics {
     return this.templates[role].map((template) => fillName(template, name));
   }
 
+  /** The filters of the topics that belong to one device. */
+  ownFilters(name: string): string[] {
+    return (['readings', 'status', 'commands'] as const).flatMap((role) => this.filters(role, name));
+  }
+
   /** The filters of the messages that wait for a device: its own commands, and then the broadcasts. */
   commandFilters(name: string): string[] {
     return [...this.filters('commands', name), ...this.templates.broadcasts];

@@ -27,6 +27,7 @@ export type DeviceOutcome =
   | 'not-found'
   | 'not-a-device'
   | 'removed'
+  | 'has-leftovers'
   | 'other-password'
   | 'no-password'
   | 'changing';
@@ -59,6 +60,12 @@ export interface DeviceReadmission extends DevicePassword {
   readonly oldPassword?: string | undefined;
 }
 
+export interface DeviceUnblocking {
+  readonly name: string;
+  /** The time of the original removal, if the current one repeated it after a restore. */
+  readonly removedAtMs?: number | undefined;
+}
+
 export interface ReadmissionOptions {
   /** Undoes the removals from this time on, and creates missing users. */
   readonly removedSinceMs?: number | undefined;
@@ -76,7 +83,17 @@ export interface DeviceLogins {
   hasSwitched(name: string): boolean;
   /** Gives `unchanged` for a device's newest password. That does not count as a use of it. */
   check(actor: Principal, devices: readonly DevicePassword[]): DeviceOutcomes;
-  add(actor: Principal, devices: readonly DevicePassword[]): DeviceOutcomes;
+  /**
+   * @param successor whether a removed device's name goes to the `same` device, or to a `new` one that may not read its
+   * history. Without it, such a name gives `has-leftovers`.
+   */
+  add(actor: Principal, devices: readonly DevicePassword[], successor?: 'same' | 'new'): DeviceOutcomes;
+  /** When the device was removed whose name was last unblocked. */
+  formerRemovalMs(name: string): number | undefined;
+  /** When a user of this name was last deleted. A repeat after a restore has the original's time. */
+  deletedAtMs(name: string): number | undefined;
+  /** The user may not replay earlier messages of its own topics, which belong to another device. */
+  historyStartMs(name: string): number | undefined;
   changePasswords(
     actor: Principal,
     devices: readonly DevicePassword[],
@@ -93,5 +110,5 @@ export interface DeviceLogins {
   mark(actor: Principal, names: readonly string[]): DeviceOutcomes;
   /** @param force also blocks the names that have no user */
   remove(actor: Principal, names: readonly string[], force: boolean): DeviceOutcomes;
-  unblock(actor: Principal, names: readonly string[]): DeviceOutcomes;
+  unblock(actor: Principal, devices: readonly DeviceUnblocking[]): DeviceOutcomes;
 }

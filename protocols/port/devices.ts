@@ -1,6 +1,7 @@
 // MQTT devices: connected clients, offline sessions and recently seen client IDs.
 
 import type { QueueSize } from './mqtt-inspector.ts';
+import type { AppendRejected } from './partition.ts';
 import type { Denial, Principal } from './security.ts';
 
 /**
@@ -71,6 +72,8 @@ export interface DeviceView extends DeviceConnection, QueueSize {
   readonly persistent: boolean;
   /** Set for a device of `polylog devices add`. */
   readonly addedAtMs: number | undefined;
+  /** Set while the name of a removed device is blocked. */
+  readonly removedAtMs?: number | undefined;
   readonly neverConnected: boolean;
   readonly lastSeenMs: number | undefined;
   /** In about the last hour. */
@@ -215,6 +218,12 @@ export interface CommandLifetimes {
   stillWaits(command: PlainCommand, clientId: string): Promise<boolean>;
 }
 
+/** The numbers of topics on which a removed device has left a retained message, and a last value. */
+export interface LeftoverMessages {
+  readonly retained: number;
+  readonly lastValues: number;
+}
+
 export interface MqttDeviceAdmin {
   /** In a cluster, lists the devices that this node coordinates. */
   list(query: DeviceQuery): Promise<DevicePage>;
@@ -239,6 +248,10 @@ export interface MqttDeviceAdmin {
    * @param onLimit called for each device that a limit leaves without a session, which is not waited for
    */
   settle(names: readonly string[], onLimit?: (name: string, message: string) => void): Promise<boolean>;
+  /** Counts the messages on a device's own topics up to the time of its removal. */
+  countLeftovers(name: string, removedAtMs: number): Promise<LeftoverMessages>;
+  /** Deletes the retained ones among them. */
+  deleteLeftovers(name: string, removedAtMs: number): Promise<AppendRejected | undefined>;
   /** The added or removed devices whose sessions this node cannot update, with the cause. */
   changeProblem(): string | undefined;
   /** Why some of this node's client events cannot be written now. */

@@ -436,6 +436,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       'The service of `[security.http]` gave no valid decision, or a deny rule that cannot be represented. The client was refused.',
     'old-passwords-kept':
       'The old passwords of some devices could not be deleted, and the hub tries again. This node already refuses them.',
+    'scram-credential-removed':
+      "A Kafka client set one of a user's SCRAM credentials, so the hub removed the other, which had the old password. Set it too if clients use that mechanism.",
     'security-not-enforced': 'Stored users or access rules are not enforced, because no listener has `auth`.',
     'user-deletion-not-stored':
       'A change to the set of `[[user]]`s could not be stored, and is retried. A removed name cannot log in until then.',

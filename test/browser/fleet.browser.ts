@@ -101,8 +101,34 @@ it('removes a device only after its name is typed, and lists it as removed', asy
   await ui.seesColumn(1, ['pump-7'], ui.card('Removed'));
   await closed;
   await expect(connectPump()).rejects.toThrow();
+  await ui.open('devices', { id: 'pump-7' });
+  await ui.sees('State Removed', ui.card('State'));
+  await ui.sees('The device was removed', ui.card('Refusals'));
   await ui.open('devices');
   await ui.sees('Removed 1', ui.card('Removed'));
+});
+
+it('requires a choice for a name with leftovers', async () => {
+  await site.api('device-logins:unblock', { devices: [{ name: 'pump-7' }] });
+  const rule = {
+    user: 'pump-7',
+    effect: 'allow',
+    operations: ['read'],
+    kind: 'mqtt',
+    name: 'commands/@north/#',
+  };
+  await site.api('access/rules', { rules: [rule] });
+  await ui.click('Add device');
+  await ui.fill({ Name: 'pump-7' });
+  await ui.click('Add');
+  await ui.sees('1 allow rule');
+  await ui.click('Add');
+  await ui.sees('Choose which device gets this name.');
+  await ui.page.getByLabel('This name is for').selectOption('delete');
+  await ui.click('Add');
+  await ui.sees('Copy the password now');
+  await ui.confirm('Done');
+  expect(JSON.stringify(await site.api('access/rules'))).not.toContain('@north');
 });
 
 it.each([

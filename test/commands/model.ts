@@ -161,7 +161,11 @@ class Model {
   }
 
   async #add(name: string): Promise<ModelledDevice> {
-    expect(await this.#post('device-logins:add', { devices: [{ name, password: 'secret' }] })).toBe(200);
+    const devices = [{ name, password: 'secret' }];
+    let status = await this.#post('device-logins:add', { devices, leftovers: 'keep' });
+    // The last release does not know that field.
+    if (status === 400 && this.#site.isMixed) status = await this.#post('device-logins:add', { devices });
+    expect(status).toBe(200);
     return new ModelledDevice(name);
   }
 

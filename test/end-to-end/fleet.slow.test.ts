@@ -151,7 +151,8 @@ describe('denials', () => {
     );
 
     writeFileSync(pathOf('guest.password'), 'secret');
-    await broker.hub.users.put(TEST_ACTOR, 'guest', { password: 'secret', role: 'viewer' }, 'create');
+    await broker.hub.users.put(TEST_ACTOR, 'guest', { password: 'secret' }, 'create');
+    await broker.hub.users.put(TEST_ACTOR, 'guest', { role: 'viewer' }, 'update');
     await polylog('access deny guest read --mqtt old/#');
     for (const path of ['problems', 'mqtt/devices/stray']) {
       const text = await (await http('guest', `/api/v1/${path}`)).text();
@@ -424,7 +425,8 @@ describe('devices add', () => {
       output: expect.stringContaining('Skipped: 2.'),
     });
     expect(broker.hub.users.get('stolen')).toBeUndefined();
-    expect((await polylog('devices add stolen --restore')).output).toContain('warning: restored stolen');
+    expect((await polylog('devices add stolen --restore')).code).toBe(1);
+    expect((await polylog('devices readmit stolen --force')).code).toBe(0);
     expect((await logIn('stolen')).connack.reasonCode).toBe(0);
     expect(read('devices.csv')).toBe(written);
   });

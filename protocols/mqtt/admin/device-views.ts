@@ -15,6 +15,7 @@ export interface KnownDevice {
   readonly record: DeviceRecord | undefined;
   readonly entry: Readonly<IndexEntry> | undefined;
   readonly addedAtMs: number | undefined;
+  readonly removedAtMs: number | undefined;
   readonly neverConnected: boolean;
 }
 
@@ -105,6 +106,7 @@ function toDeviceView(
     connected,
     persistent: entry !== undefined,
     addedAtMs: device.addedAtMs,
+    removedAtMs: connected ? undefined : device.removedAtMs,
     neverConnected: device.neverConnected,
     ...connection,
     lastSeenMs: connected

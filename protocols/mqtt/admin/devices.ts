@@ -15,6 +15,7 @@ import { isUnused } from '../state-records/session-records.ts';
 import { commandLifetimes } from './command-lifetimes.ts';
 import { cancelForDevice } from './device-cancel.ts';
 import { listDeliveries, nodeDeliveries } from './device-deliveries.ts';
+import { countLeftovers, deleteLeftovers } from './device-leftovers.ts';
 import { type KnownDevice, lastConnectionOf, readDeviceDetail, readDeviceView } from './device-views.ts';
 import { liveDevices } from './live-devices.ts';
 import { MissedCommands } from './missed-commands.ts';
@@ -52,7 +53,15 @@ export function createDeviceAdmin(
       return undefined;
     const awaitsSession =
       store !== undefined && (entry ?? record?.connections[0]) === undefined && !store.applied.has(clientId);
-    return { clientId, record, entry, addedAtMs, neverConnected: awaitsSession || isUnused(entry) };
+    const removedAtMs = hub.users.devices.removed.get(clientId);
+    return {
+      clientId,
+      record,
+      entry,
+      addedAtMs,
+      removedAtMs,
+      neverConnected: awaitsSession || isUnused(entry),
+    };
   }
 
   /** A copy of the IDs, because a record that changes during the scan moves to the end of the history. */
@@ -84,7 +93,7 @@ export function createDeviceAdmin(
       const warnings = device.record?.warnings(nowMs) ?? [];
       for (const warning of warnings) totals[warning]++;
       // A removed device may keep trying to connect. It is then listed only among the refused ones.
-      const isRemoved = hub.users.devices.removed.has(clientId) && !device.record?.isConnected;
+      const isRemoved = device.removedAtMs !== undefined && !device.record?.isConnected;
       const state = stateOf(device, warnings);
       if (isRemoved) {
         if (query.state !== 'refused') continue;
@@ -168,6 +177,8 @@ export function createDeviceAdmin(
         : cancelForDevice(context, clientId),
     denials: async (clientId) => (hub.access.enforced ? directory.denials(clientId) : []),
     settle: (names, onLimit) => added.settle(names, onLimit),
+    countLeftovers: (name, removedAtMs) => countLeftovers(context, name, removedAtMs),
+    deleteLeftovers: (name, removedAtMs) => deleteLeftovers(context, name, removedAtMs),
     changeProblem: () => added.problem,
     wrongAddresses: () => context.addresses.list(),
     overtaken: () => overtaken.clientIds(),

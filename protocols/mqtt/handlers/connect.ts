@@ -100,9 +100,11 @@ function recordRefusal(
   const { principal } = client.authentication;
   const isDevice = clientId !== '' && clientId.length <= options.clientIdBytesMax && !principal?.inProcess;
   if (!isDevice || !client.isAwaitingConnect) return;
+  // The client is told only that its credentials are invalid.
+  const isRemoved = error.code === 'authentication' && hub.users.devices.removed.has(clientId);
   directory.refused(clientId, {
     atMs: hub.clock.now(),
-    reason: shortened(error.message),
+    reason: isRemoved ? 'The device was removed' : shortened(error.message),
     user: userOf(principal),
     address: client.remoteAddress,
     listener: client.listener,

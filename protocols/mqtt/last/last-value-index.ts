@@ -45,6 +45,7 @@ export interface Search {
   /** Leaves out the records from its end offsets on. */
   readonly cut?: Cut | undefined;
   allows(topic: string, kafkaTopic: string): boolean;
+  readonly hides?: ((value: LastValue) => boolean) | undefined;
 }
 
 export class LastValueIndex {
@@ -219,7 +220,7 @@ export class LastValueIndex {
     let value = this.#newest(topic, rows, search, 'all');
     if (value !== undefined && hasLeftLog(value) && !this.#options.retained.isCopyOf(value))
       value = this.#newest(topic, rows, search, 'in-log');
-    return value !== undefined && value.valueBytes >= 0 ? value : undefined;
+    return value !== undefined && value.valueBytes >= 0 && !search.hides?.(value) ? value : undefined;
   }
 
   /** Offsets order the records of one partition, and arrival stamps those of different ones. */

@@ -17,6 +17,7 @@ import { AUTH_REASON, type AuthPacket } from '../packets/auth.ts';
 import { encodeAuth } from '../packets/cold-packets.ts';
 import type { ConnectPacket } from '../packets/connect.ts';
 import { REASON } from '../reason-codes.ts';
+import { isAddedDevice } from '../session/added-device.ts';
 import { isScram, selectMechanism } from './mechanism.ts';
 
 /** Node's timers overflow after 24.8 days, so a distant expiry is approached in steps. */
@@ -204,7 +205,13 @@ export class Authentication {
     if (this.#login === undefined || this.#closed) return;
     if (systemTimeMs(this.#hub.clock) >= (this.#login.expiresAtMs ?? Number.POSITIVE_INFINITY))
       this.end('expired');
-    else if (!this.#login.isValid()) this.end('revoked');
+    else if (!this.#login.isValid()) this.end(this.#isDeviceWithPassword() ? 'password-changed' : 'revoked');
+  }
+
+  /** Under another client ID, the will could follow the status of the device's next connection. */
+  #isDeviceWithPassword(): boolean {
+    const hasPassword = this.#mechanism === 'plain' || isScram(this.#mechanism);
+    return hasPassword && isAddedDevice(this.#hub, this.#clientId, this.#claimant);
   }
 
   /** @throws MqttError if a rule forbids the client ID. One that the server assigns needs no rule. */
@@ -234,8 +241,8 @@ export class Authentication {
   }
 
   /** Disconnects the client because its credentials are no longer valid. */
-  end(cause: 'expired' | 'revoked'): void {
-    // The will would be one more publish with the revoked credentials.
+  end(cause: 'expired' | 'revoked' | 'password-changed'): void {
+    // The will would be one more publish with the revoked credentials. A device's status depends on it, though.
     if (cause === 'revoked') this.#channel.discardWill();
     this.#channel.fail(
       notAuthorized(cause === 'expired' ? 'The credentials have expired' : 'Access has been revoked'),

@@ -36,6 +36,9 @@ const itemSchema = z
     addedAtMs: milliseconds
       .optional()
       .meta({ description: 'When the device was added. Absent for other clients.' }),
+    removedAtMs: milliseconds
+      .optional()
+      .meta({ description: 'When the device was removed. Absent unless its name is blocked.' }),
     neverConnected: z
       .boolean()
       .optional()

@@ -1,5 +1,6 @@
 // Routes that list and describe MQTT devices.
 import * as z from 'zod';
+import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type {
   DeviceConnection,
   DeviceDetail,
@@ -50,7 +51,7 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
       const { user, address, state, sort = 'name' } = query;
       const page = await devices.list({ ...nameQuery(query), user, address, state, sort });
       return {
-        items: page.items.map(toDeviceItem),
+        items: page.items.map((view) => toDeviceItem(view, target)),
         next: nextCursor({ names: page.items.map(({ clientId }) => clientId), hasMore: page.hasMore }),
         totals: page.totals,
         transient: page.transient,
@@ -79,7 +80,7 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
           field: 'client',
         });
       return {
-        ...toDeviceItem(device),
+        ...toDeviceItem(device, target),
         keepaliveSeconds: device.keepaliveSeconds ?? null,
         expiresAtMs: device.expiresAtMs ?? null,
         inflight: device.inflight,
@@ -141,7 +142,7 @@ function toConnectionItem(connection: DeviceConnection) {
   };
 }
 
-function toDeviceItem(view: DeviceView): DeviceItem {
+function toDeviceItem(view: DeviceView, { hub }: AdminTarget): DeviceItem {
   const { clientId, connected, persistent, queued, queuedIsEstimate, reconnects, counters, lastRefusal } =
     view;
   return {
@@ -149,6 +150,8 @@ function toDeviceItem(view: DeviceView): DeviceItem {
     connected,
     persistent,
     ...(view.addedAtMs !== undefined && { addedAtMs: view.addedAtMs, neverConnected: view.neverConnected }),
+    ...(view.removedAtMs !== undefined &&
+      allowsFeature(hub.cluster, 'former-devices') && { removedAtMs: view.removedAtMs }),
     ...toConnectionItem(view),
     lastSeenMs: view.lastSeenMs ?? null,
     queued,

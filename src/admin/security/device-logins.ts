@@ -7,9 +7,10 @@ import { GENERATED_LENGTH_MAX } from '../../config/definitions/generated-passwor
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
-import { errorResponses, milliseconds } from '../http/schemas.ts';
+import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireSuccess } from './errors.ts';
+import { addWithLeftovers, type Leftovers } from './reused-names.ts';
 
 const DEVICES_MAX = 1000;
 const BODY_BYTES_MAX = 2 * 1024 * 1024;
@@ -48,8 +49,27 @@ const removalSchema = z
   })
   .meta({ id: 'DeviceRemoval', description: 'The devices to lock out.' });
 
+const unblockingSchema = z
+  .strictObject({
+    devices: batchOf(
+      z.strictObject({
+        name,
+        removedAtMs: timeOrZero('an unknown time')
+          .optional()
+          .meta({ description: 'The original time of a removal that was repeated after a restore.' }),
+      }),
+    ),
+  })
+  .meta({ id: 'DeviceUnblocking', description: 'The names to allow again.' });
+
 const additionSchema = z
-  .strictObject({ devices: batchOf(z.strictObject({ name, password: z.string().nullish() })) })
+  .strictObject({
+    devices: batchOf(z.strictObject({ name, password: z.string().nullish() })),
+    leftovers: z.enum(['delete', 'keep']).optional().meta({
+      description:
+        "For a removed device's name: `delete` starts with nothing, and `keep` is for the same device. Without it, a name with leftovers is refused.",
+    }),
+  })
   .meta({
     id: 'NewDevices',
     description: 'The hub generates an absent password. Null means that the device has none.',
@@ -122,6 +142,7 @@ const resultsSchema = z
           'not-found',
           'not-a-device',
           'removed',
+          'has-leftovers',
           'other-password',
           'no-password',
           'changing',
@@ -130,6 +151,13 @@ const resultsSchema = z
           .string()
           .optional()
           .meta({ description: 'A password that the hub has generated. It cannot be retrieved again.' }),
+        leftovers: z.strictObject({ retained: count, lastValues: count, rules: count }).optional().meta({
+          description:
+            "With `has-leftovers`: the earlier device's retained messages, last values and allow rules.",
+        }),
+        deletedAtMs: milliseconds.optional().meta({
+          description: 'Set by an addition or a check if an earlier user of this name was deleted.',
+        }),
         hasSwitched: z.literal(true).optional().meta({
           description:
             'Set by a check if the device is known to have logged in with the password of its last change.',
@@ -291,8 +319,24 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
 
   server.post('/api/v1/device-logins::add', {
     ...batchRoute('addDevices', 'Create the users of devices. No existing user is changed.', additionSchema),
-    handler: ({ principal, body }) =>
-      withPasswords(body.devices, (devices) => logins().add(principal, devices)).then(settle),
+    handler: async ({ principal: actor, body }) => {
+      const refused = new Map<string, Leftovers>();
+      const { results } = await withPasswords(body.devices, (devices) =>
+        addWithLeftovers(target, logins(), {
+          actor,
+          devices,
+          choice: body.leftovers,
+          onRefused: (name, leftovers) => refused.set(name, leftovers),
+        }),
+      );
+      return settle({
+        results: results.map((result) => ({
+          ...result,
+          leftovers: refused.get(result.name),
+          deletedAtMs: logins().deletedAtMs(result.name),
+        })),
+      });
+    },
   });
 
   server.post('/api/v1/device-logins::check', {
@@ -306,6 +350,7 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
       return {
         results: results.map((result) => ({
           ...result,
+          deletedAtMs: logins().deletedAtMs(result.name),
           ...(logins().hasSwitched(result.name) && { hasSwitched: true as const }),
         })),
       };
@@ -353,7 +398,8 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
   });
 
   server.post('/api/v1/device-logins::unblock', {
-    ...batchRoute('unblockDevices', 'Allow the names of removed devices again.', namesSchema),
-    handler: ({ principal, body }) => withNames(body.devices, (names) => logins().unblock(principal, names)),
+    ...batchRoute('unblockDevices', 'Allow the names of removed devices again.', unblockingSchema),
+    handler: ({ principal, body }) =>
+      withNames(body.devices, () => logins().unblock(principal, body.devices)),
   });
 }

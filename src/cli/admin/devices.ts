@@ -32,6 +32,7 @@ interface DeviceItem extends Connection, QueueSize {
   readonly connected: boolean;
   readonly persistent: boolean;
   readonly addedAtMs?: number;
+  readonly removedAtMs?: number;
   readonly neverConnected?: boolean;
   readonly lastSeenMs: number | null;
   readonly reconnects: number;
@@ -268,6 +269,7 @@ async function rankedDevices({ io }: CommandLine, admin: AdminClient, path: stri
 
 function stateCells(device: DeviceItem): readonly Cell[] {
   if (device.connected) return ['connected', formatTimestamp(device.connectedAtMs)];
+  if (device.removedAtMs !== undefined) return ['removed', formatTimestamp(device.removedAtMs)];
   if (device.neverConnected) return ['never-connected', formatTimestamp(device.addedAtMs ?? null)];
   return ['offline', formatTimestamp(device.disconnectedAtMs)];
 }

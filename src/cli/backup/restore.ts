@@ -18,6 +18,7 @@ Start the hub, and run these commands beside devices.csv before devices can reac
   polylog devices remove --repeat
   polylog devices add --from devices.csv --restore
 They can miss a removal in the dashboard or the API. The old hub's audit log lists each one as user-removed.
+Also repeat every later change to an access rule, and every deletion of a user or a token.
 `;
 
 export interface RestoreFlags extends TargetFlags {

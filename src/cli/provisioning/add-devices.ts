@@ -1,9 +1,11 @@
 // `polylog devices add`: creates a user for each device. Only --restore changes an existing user.
+import type { DeviceResults } from '../../admin/security/device-logins.ts';
 import { generateDevicePassword } from '../../config/definitions/generated-passwords.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { byName, DeviceFile, type DeviceRow } from './device-file.ts';
+import { additionEvents } from './device-history.ts';
 import { isSuccess, loginOf, type Outcomes, readLoginSettings, sendDevices } from './device-requests.ts';
 import { newRow, refuseReservedNames, warnOfMissingRules } from './device-row.ts';
 import { findEndpoint } from './endpoint.ts';
@@ -12,12 +14,14 @@ import { warnOfIgnoredPasswords } from './listed-passwords.ts';
 import { recordHubRemovals } from './recorded-removals.ts';
 import { type FileOptions, namesWith, printRows, rejectSkipped } from './report.ts';
 import { requestedDevices, shortList, warnOfSpreadsheetChanges } from './requested-names.ts';
-import { restoreDeadlines, restorePasswords } from './restore-passwords.ts';
+import { restoreDeadlines, restorePasswords, restoreUsers } from './restore-passwords.ts';
 
 export interface AddOptions extends FileOptions {
   readonly host?: string;
   readonly restore?: true;
   readonly force?: true;
+  readonly fresh?: true;
+  readonly keep?: true;
   readonly certificate?: true;
 }
 
@@ -43,15 +47,12 @@ export async function addDevices(
     const history = await recordHubRemovals(admin, file, earlierRows, io);
     const earlier = byName(earlierRows);
     const pending = byName((await file.readPending('add')).filter(({ username }) => !earlier.has(username)));
-    const send = (action: 'add' | 'check', rows: readonly DeviceRow[]) =>
-      sendDevices(admin, action, { devices: rows.map(loginOf) }, io);
+    const check = (rows: readonly DeviceRow[]) =>
+      sendDevices(admin, 'check', { devices: rows.map(loginOf) }, io);
 
     // A device that an interrupted run did not reach is added only if it is named again. Its row stays pending, because
     // the hub may still store that run's request.
-    const unnamed = await send(
-      'check',
-      [...pending.values()].filter(({ username }) => !names.has(username)),
-    );
+    const unnamed = await check([...pending.values()].filter(({ username }) => !names.has(username)));
     const isDue = ({ username }: DeviceRow): boolean => unnamed.get(username) !== 'not-found';
     for (const name of names) {
       if (earlier.has(name) || pending.has(name)) continue;
@@ -60,12 +61,19 @@ export async function addDevices(
     }
     const pendingRows = [...pending.values()];
     await file.writePending('add', pendingRows);
-    const created = await send('add', pendingRows.filter(isDue));
+    const results = new Map<string, DeviceResults['results'][number]>();
+    const leftovers = options.fresh ? 'delete' : options.keep && 'keep';
+    const request = { devices: pendingRows.filter(isDue).map(loginOf), leftovers };
+    const created = await sendDevices(admin, 'add', request, io, {
+      onResult: (result) => results.set(result.name, result),
+    });
     const newRows = pendingRows.filter(({ username }) => isSuccess(created.get(username)));
     const allRows = [...earlierRows, ...newRows];
     await appendHistory(
       file,
-      newRows.flatMap(({ username }) => (history.has(username) ? { event: 'added', username } : [])),
+      newRows.flatMap(({ username }) =>
+        additionEvents(history, username, results.get(username)?.deletedAtMs),
+      ),
     );
     if (newRows.length > 0) await file.write(allRows);
     await file.writePending(
@@ -82,7 +90,7 @@ export async function addDevices(
     );
     const known: Outcomes = new Map([
       ...listed.map(({ username }) => [username, 'removed'] as const),
-      ...(await send(options.restore ? 'add' : 'check', allowed)),
+      ...(await (options.restore ? restoreUsers(admin, allowed, history, io) : check(allowed))),
     ]);
     const restored = [...names].filter((name) => known.get(name) === 'changed');
     if (restored.length > 0)
@@ -118,11 +126,21 @@ export async function addDevices(
       {
         'other-password': `The user exists, and its password is not in ${options.out}. ${advice}. For a new password, run polylog devices passwd`,
         changing: `The device has been given a new password, which is not in ${options.out}. ${advice}`,
-        'not-found': `The user is in ${options.out}, but not in the hub. If the device was removed, run polylog devices unblock with its name, and add it again for a new password. If the hub was restored from a backup, --restore admits the old password, even a stolen one`,
+        'not-found': `The user is in ${options.out}, but not in the hub. If the device was removed, run polylog devices unblock with its name, and add it again for a new password. If the hub was restored from a backup, use --restore`,
+        outdated: `The hub deleted this user after it got the password in ${options.out}, so that may be stolen. For a new password, run polylog devices unblock with its name, and add it again. To admit the old one, run polylog devices readmit with --force`,
+        'has-leftovers': `A removed device had this name, and has left ${describeLeftovers(results.values())}. For another device, add --fresh to start with nothing. For the same device, add --keep`,
       },
       io,
     );
   } finally {
     await file.close();
   }
+}
+
+function describeLeftovers(results: Iterable<DeviceResults['results'][number]>): string {
+  const all = [...results].flatMap(({ leftovers }) => leftovers ?? []);
+  const labels = { retained: 'retained messages', lastValues: 'last values', rules: 'allow rules' } as const;
+  return (['retained', 'lastValues', 'rules'] as const)
+    .flatMap((kind) => (all.some((each) => each[kind] > 0) ? labels[kind] : []))
+    .join(', ');
 }

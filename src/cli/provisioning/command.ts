@@ -35,6 +35,13 @@ export function addProvisioningCommand(cli: CommandLine, devices: Command): void
       '--force',
       "with --restore: also if the file's history does not show that it is newer than the hub",
     )
+    .addOption(
+      new Option('--fresh', "for a removed device's name: start with nothing, as another device").conflicts([
+        'keep',
+        'restore',
+      ]),
+    )
+    .option('--keep', "for a removed device's name: keep its messages and rules, for the same device")
     .action(
       adminAction(cli, async (admin, options: AddOptions, names: string[]) => {
         const { addDevices } = await import('./add-devices.ts');

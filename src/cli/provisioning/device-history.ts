@@ -14,6 +14,8 @@ export const historyEventSchema = z.object({
   until: z.iso.datetime().optional(),
   /** `at` is from the hub's clock, so a later removal in the hub is another one. */
   hubTime: z.boolean().optional(),
+  /** On a `replaced` event without a password: the name's first password in this file was generated at this time. */
+  isFirst: z.boolean().optional(),
   /** The deleted row of a removed device. */
   row: z.record(z.string(), z.unknown()).optional(),
 });
@@ -37,6 +39,14 @@ export function deadlineEvent(username: string, untilMs: number | undefined): Ne
     username,
     ...(untilMs !== undefined && { until: new Date(Math.min(untilMs, UNTIL_MS_MAX)).toISOString() }),
   };
+}
+
+/** Dates a new row's password after the hub's deletion of an earlier user, even if the clocks differ. */
+export function additionEvents(history: DeviceHistory, username: string, deletedAtMs?: number): NewEvent[] {
+  const at = new Date(Math.max(Date.now(), (deletedAtMs ?? 0) + 1)).toISOString();
+  if (history.has(username)) return [{ at, event: 'added', username }];
+  // `added` would keep `passwd --use-listed` from setting the password of a user that has become a device.
+  return deletedAtMs === undefined ? [] : [{ at, event: 'replaced', username, isFirst: true }];
 }
 
 export function removalEvent(row: DeviceRow): NewEvent {
@@ -70,6 +80,24 @@ export class DeviceHistory {
   deadlineMsOf(name: string): number | undefined {
     const until = this.#of(name).findLast(({ event }) => PASSWORD_CHANGES.includes(event))?.until;
     return until === undefined ? undefined : Date.parse(until);
+  }
+
+  /** When the password was generated, or last readmitted. Undefined if that is not recorded. */
+  issuedAtMs(name: string, password: string): number | undefined {
+    const events = this.#of(name);
+    const end = password === '' ? -1 : events.findIndex((event) => event.password === password);
+    const issue = events.findLast(({ event, password: other, isFirst }, index) => {
+      if (event === 'readmitted') return other === password;
+      const isIssue = isFirst || event === 'added' || event === 'revoked' || (event === 'replaced' && other);
+      return isIssue && (end < 0 || index < end);
+    });
+    return issue && Date.parse(issue.at);
+  }
+
+  /** The time of the name's last removal, even if it has been put to use again. */
+  lastRemovalMs(name: string): number | undefined {
+    const removal = this.#of(name).findLast(({ event }) => event === 'removed');
+    return removal && Date.parse(removal.at);
   }
 
   /** Whether the name has passed from a removed device to another. */

@@ -15,7 +15,7 @@ const DEVICES_PER_PROGRESS_LINE = 1500;
 /** Allows for the highest `security.password_iterations`. */
 const TIMEOUT_MS = 600_000;
 
-/** The hub never gets a `switched` device of `readmit --from`, or an `outdated` password of `passwd --use-listed`. */
+/** The hub never gets a `switched` device of `readmit --from`, or an `outdated` password of `passwd --use-listed` or `add --restore`. */
 export type Outcome = DeviceOutcome | 'switched' | 'outdated';
 export type Outcomes = Map<string, Outcome>;
 

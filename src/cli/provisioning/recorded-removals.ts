@@ -78,7 +78,9 @@ export async function removeFormerDevices(
       if (addedAtMs !== null && addedAtMs < unlisted.get(name)!) found.add(name);
   const names = [...found];
   if (names.length === 0) return;
-  for (const action of ['remove', 'unblock'] as const)
-    await sendDevices(admin, action, { devices: names.map((name) => ({ name })) }, io);
+  await sendDevices(admin, 'remove', { devices: names.map((name) => ({ name })) }, io);
+  // With the present time, the password of the name's next device would count as that of the removed one.
+  const devices = names.map((name) => ({ name, removedAtMs: history.lastRemovalMs(name) }));
+  await sendDevices(admin, 'unblock', { devices }, io);
   io.err(`warning: removed the former devices named ${shortList(names)}, and unblocked those names again.\n`);
 }

@@ -1,10 +1,37 @@
-// The part of `polylog devices add --restore` that gives the rows' passwords to users from an older backup.
+// The part of `polylog devices add --restore` that admits the rows' passwords in a hub from an older backup.
 import type { AdminClient } from '../admin-client.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import type { DeviceRow } from './device-file.ts';
 import type { DeviceHistory } from './device-history.ts';
 import { findHubPasswords, listLogins, loginOf, type Outcomes, sendDevices } from './device-requests.ts';
 import { shortList } from './requested-names.ts';
+
+/** Creates the missing users, except where the row is of a user that the hub has deleted, perhaps for a theft. */
+export async function restoreUsers(
+  admin: AdminClient,
+  rows: readonly DeviceRow[],
+  history: DeviceHistory,
+  io: CliIo,
+): Promise<Outcomes> {
+  const deletions = new Map<string, number | undefined>();
+  const outcomes = await sendDevices(admin, 'check', { devices: rows.map(loginOf) }, io, {
+    onResult: ({ name, deletedAtMs }) => deletions.set(name, deletedAtMs),
+  });
+  const unused: DeviceRow[] = [];
+  const reused: DeviceRow[] = [];
+  for (const row of rows) {
+    if (outcomes.get(row.username) !== 'not-found') continue;
+    const deletedAtMs = deletions.get(row.username);
+    if (deletedAtMs === undefined) unused.push(row);
+    else if ((history.issuedAtMs(row.username, row.password) ?? -1) >= deletedAtMs) reused.push(row);
+    else outcomes.set(row.username, 'outdated');
+  }
+  return new Map([
+    ...outcomes,
+    ...(await sendDevices(admin, 'add', { devices: unused.map(loginOf) }, io)),
+    ...(await sendDevices(admin, 'add', { devices: reused.map(loginOf), leftovers: 'keep' }, io)),
+  ]);
+}
 
 /**
  * A row is newer than the hub if the hub has one of its earlier passwords. Without that proof or `force`, the file may

@@ -37,10 +37,6 @@ export async function unblockDevices(
       );
     await printOutcomes('Names unblocked', outcomes, options, io);
     const unblocked = namesWith(outcomes, 'changed');
-    if (unblocked.length > 0)
-      io.err(
-        "warning: a new device under a used name gets the last owner's access rules and retained commands, and can replay its other commands. To undo a removal instead, run polylog devices readmit with --force.\n",
-      );
     const listed = byName(rows);
     const unlisted = unblocked.filter((name) => !listed.has(name) && !history?.deletedRow(name));
     if (unlisted.length > 0)

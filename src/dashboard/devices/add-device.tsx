@@ -1,6 +1,7 @@
 import { useState } from 'preact/hooks';
 import { send } from '../api/client.ts';
-import { Input } from '../ui/controls.tsx';
+import { plural } from '../format/numbers.ts';
+import { Input, Select } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
 import { Form } from '../ui/form.tsx';
 import { Facts } from '../ui/layout.tsx';
@@ -17,6 +18,12 @@ const REFUSALS: Readonly<Record<string, string>> = {
   changing: EXISTS,
 };
 
+const CHOICES = {
+  '': 'Choose…',
+  delete: 'Another device: start with nothing',
+  keep: 'The same device: keep everything',
+};
+
 export function AddDevice() {
   if (!useHasDeviceLogins()) return null;
   return (
@@ -29,18 +36,39 @@ export function AddDevice() {
 function AddForm({ onClose }: { onClose(): void }) {
   const [name, setName] = useState('');
   const [added, setAdded] = useState<LoginResult>();
+  const [leftovers, setLeftovers] = useState<LoginResult['leftovers']>();
+  const [choice, setChoice] = useState('');
+  /** A choice applies only to the name for which it was offered. */
+  function rename(text: string) {
+    setName(text);
+    setLeftovers(undefined);
+    setChoice('');
+  }
   async function add() {
+    if (leftovers !== undefined && choice === '') throw new Error('Choose which device gets this name.');
     const { results } = await send<{ results: [LoginResult] }>('POST', 'device-logins:add', {
       devices: [{ name: name.trim() }],
+      ...(choice !== '' && { leftovers: choice }),
     });
     const [{ outcome }] = results;
+    if (outcome === 'has-leftovers') return setLeftovers(results[0].leftovers);
     if (outcome !== 'changed') throw new Error(REFUSALS[outcome] ?? `The device was not added: ${outcome}.`);
     setAdded(results[0]);
   }
   if (added === undefined)
     return (
       <Form submit="Add" onSubmit={add} onCancel={onClose}>
-        <Input label="Name" required value={name} onChange={setName} />
+        <Input label="Name" required value={name} onChange={rename} />
+        {leftovers && (
+          <>
+            <div class="notice" role="alert">
+              A removed device had this name. It has left {plural(leftovers.retained, 'retained message')},{' '}
+              {plural(leftovers.lastValues, 'last value')} and {plural(leftovers.rules, 'allow rule')}.
+              Starting with nothing cannot be undone.
+            </div>
+            <Select label="This name is for" value={choice} onChange={setChoice} options={CHOICES} />
+          </>
+        )}
       </Form>
     );
   return (

@@ -24,6 +24,7 @@ export interface Device extends Connection {
   /** These two are set only for an added device. */
   addedAtMs?: number;
   neverConnected?: boolean;
+  removedAtMs?: number;
   lastSeenMs: number | null;
   queued: number;
   queuedIsEstimate: boolean;
@@ -80,13 +81,15 @@ export function formatAddress({ address, nodeId }: Origin): string {
   return `${address ?? '–'}${nodeId === null ? '' : ` on node ${nodeId}`}`;
 }
 
-export function formatState({ connected, neverConnected }: Device): string {
+export function formatState({ connected, neverConnected, removedAtMs }: Device): string {
   if (connected) return 'Connected';
+  if (removedAtMs !== undefined) return 'Removed';
   return neverConnected ? 'Never connected' : 'Offline';
 }
 
 /** When the device entered its current state. */
 export function sinceMsOf(device: Device): number | null {
+  if (device.removedAtMs !== undefined) return device.removedAtMs;
   if (device.neverConnected) return device.addedAtMs ?? null;
   return device.connected ? device.connectedAtMs : device.disconnectedAtMs;
 }

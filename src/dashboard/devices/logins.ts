@@ -12,6 +12,7 @@ export interface LoginResult {
   name: string;
   outcome: string;
   password?: string;
+  leftovers?: { retained: number; lastValues: number; rules: number };
   sessionError?: string;
 }
 

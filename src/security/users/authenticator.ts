@@ -253,8 +253,12 @@ export class HubAuthenticator implements Authenticator {
     user: string,
     credential: Credential,
   ): Login | LoginFailure {
-    const login = this.#accept(origin, mechanism, user, () => this.#credentialsOf(user).includes(credential));
     const { passwordChanges } = this.#parts;
+    const login = this.#accept(origin, mechanism, user, () =>
+      passwordChanges
+        .validPasswords(user)
+        .some((hashes) => (mechanism === 'plain' ? hashes[0] === credential : hashes.includes(credential))),
+    );
     if (login.failed !== undefined || !passwordChanges.isNew(user, credential)) return login;
     if (origin.reportsAcceptance)
       return { ...login, onAccepted: () => passwordChanges.onUse(user, credential) };

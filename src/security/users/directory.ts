@@ -15,7 +15,10 @@ export interface User {
   readonly identity: symbol;
   readonly source: 'file' | 'runtime';
   readonly role: Role | undefined;
-  /** A password login stays valid while its credential object is in this list, so updates reuse unchanged objects. */
+  /**
+   * Plain logins use the first. A login stays valid while it would get the same credential object, so updates reuse
+   * unchanged objects.
+   */
   readonly credentials: readonly Credential[];
   /** A device's new password. Its credential objects later move to `credentials`. */
   readonly next:
@@ -114,6 +117,7 @@ export class UserDirectory implements Roles {
       declared?.password === undefined
         ? this.#factory.fromHashes(definition.passwordHash ?? '', stored?.isGenerated)
         : this.#factory.fromPassword(name, declared.password);
+    if (current[1] !== undefined && current[1].parameters.kind === stored?.lastMechanism) current.reverse();
     const known = [...(previous?.credentials ?? []), ...(previous?.next?.credentials ?? [])];
     const reuse = (credential: Credential) =>
       known.find((old) => isSameCredential(old, credential)) ?? credential;

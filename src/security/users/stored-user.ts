@@ -1,6 +1,6 @@
 // The MetaStore entry of a user.
 import * as z from 'zod';
-import { parseHashes } from '../../config/definitions/password-hashes.ts';
+import { parseHashes, SCRAM_MECHANISMS } from '../../config/definitions/password-hashes.ts';
 import { ROLES } from '../../config/definitions/user-names.ts';
 
 const storedTokenSchema = z.object({
@@ -18,6 +18,10 @@ const passwordFields = {
     .optional(),
   /** The hash is one round of SHA-512 over a generated password. */
   isGenerated: z.literal(true).optional(),
+  /** The hub derived both SCRAM hashes from one password. */
+  isDerivedPair: z.literal(true).optional(),
+  /** The SCRAM hash that was set after the other one. Password logins use it. */
+  lastMechanism: z.enum(SCRAM_MECHANISMS).optional(),
 };
 
 export const storedUserSchema = z.object({
@@ -45,8 +49,8 @@ export type StoredPassword = Pick<StoredUser, keyof typeof passwordFields>;
 /** Makes this the user's only password. */
 export function withPassword(
   user: StoredUser,
-  { passwordHash, isGenerated }: StoredPassword,
+  { passwordHash, isGenerated, isDerivedPair, lastMechanism }: StoredPassword,
   isUsed?: boolean,
 ): StoredUser {
-  return { ...user, passwordHash, isGenerated, isUsed, next: undefined };
+  return { ...user, passwordHash, isGenerated, isDerivedPair, lastMechanism, isUsed, next: undefined };
 }

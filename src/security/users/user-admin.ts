@@ -4,6 +4,7 @@ import type {
   DeviceLogins,
   DeviceMarks,
   Principal,
+  ScramMechanism,
   SecurityError,
   TokenView,
   UserAdmin,
@@ -19,7 +20,7 @@ import type { UserGenerations } from './generations.ts';
 import { hashPassword, hashToken, verifyPassword } from './hashing.ts';
 import type { LoginQueue } from './login-queue.ts';
 import { type StoredToken, type StoredUser, withPassword } from './stored-user.ts';
-import { changeProblem, mergeScram } from './user-change.ts';
+import { changeProblem, mergeScram, outdatedMechanism, rolePasswordProblem } from './user-change.ts';
 
 const TOKENS_PER_USER_MAX = 100;
 const LABEL_LENGTH_MAX = 256;
@@ -98,7 +99,7 @@ export class HubUserAdmin implements UserAdmin {
     change: UserChange,
     mode: 'create' | 'update' | 'upsert',
   ): Promise<UserView | SecurityError> {
-    const { queue, iterations, audit } = this.#parts;
+    const { queue, iterations, audit, log } = this.#parts;
     const problem = changeProblem(name, change);
     if (problem !== undefined) return { error: 'invalid', message: problem };
     const { password, scram } = change;
@@ -108,6 +109,7 @@ export class HubUserAdmin implements UserAdmin {
         : await queue.hash(actor.remoteAddress, () => hashPassword(password, iterations));
     await this.#parts.generations.settled();
     let action = 'user-created';
+    let outdated: ScramMechanism | undefined;
     const error = await this.#update(name, (before) => {
       if (before?.source === 'file') return declared(name);
       if (before === undefined && mode === 'update') return notFound(name);
@@ -116,9 +118,13 @@ export class HubUserAdmin implements UserAdmin {
       if (this.devices.removed.has(name)) return blocked(name);
       if (before !== undefined) action = 'user-changed';
       const addedAtMs = before?.addedAtMs ?? (change.isDevice && Math.floor(this.#parts.clock.now()));
-      return { ...withChange(before, change, newHash), addedAtMs };
+      const after = withChange(before, change, newHash);
+      const weakness = rolePasswordProblem(after.role, password);
+      outdated = outdatedMechanism(before, scram);
+      return weakness === undefined ? { ...after, addedAtMs } : { error: 'invalid', message: weakness };
     });
     if (error !== undefined) return error;
+    if (outdated !== undefined) log.warn('scram-credential-removed', { user: name, mechanism: outdated });
     audit.changed(actor, action, {
       name,
       role: change.role,
@@ -233,7 +239,7 @@ export class HubUserAdmin implements UserAdmin {
 
 function withChange(
   before: StoredUser | undefined,
-  { role, scram }: UserChange,
+  { role, password, scram }: UserChange,
   newHash: string | undefined,
 ): StoredUser {
   const after: StoredUser = {
@@ -242,16 +248,19 @@ function withChange(
     role: role === null ? undefined : (role ?? before?.role),
     tokens: before?.tokens ?? [],
   };
-  const passwordHash = newHash ?? (scram ? mergeScram(before?.passwordHash, scram) : before?.passwordHash);
-  return newHash === undefined && passwordHash === before?.passwordHash
-    ? after
-    : withPassword(after, { passwordHash });
+  if (newHash !== undefined)
+    return withPassword(after, {
+      passwordHash: newHash,
+      ...(password !== undefined && { isDerivedPair: true }),
+    });
+  return scram === undefined ? after : withPassword(after, mergeScram(before, scram));
 }
 
 function userView({ name, role, source, credentials, tokens }: User): UserView {
   const scram = credentials
     .filter(isScram)
-    .map(({ parameters }) => ({ mechanism: parameters.kind, iterations: parameters.iterations }));
+    .map(({ parameters }) => ({ mechanism: parameters.kind, iterations: parameters.iterations }))
+    .sort((left, right) => (left.mechanism < right.mechanism ? -1 : 1));
   return { name, role, source, hasPassword: credentials.length > 0, scram, tokens: tokens.map(tokenView) };
 }
 

@@ -1,5 +1,5 @@
 // Validates a change to a user and merges SCRAM credentials.
-import type { UserChange } from '../../../protocols/port/index.ts';
+import type { Role, ScramMechanism, UserChange } from '../../../protocols/port/index.ts';
 import {
   formatScramHashes,
   HASH_RULE,
@@ -17,6 +17,9 @@ import {
   userNameProblem,
 } from '../../config/definitions/user-names.ts';
 import { scramHashOf } from './hashing.ts';
+import type { StoredPassword } from './stored-user.ts';
+
+const ROLE_PASSWORD_LENGTH_MIN = 8;
 
 type ScramChange = NonNullable<UserChange['scram']>;
 
@@ -54,17 +57,41 @@ function scramProblem(change: ScramChange): string | undefined {
   return undefined;
 }
 
+/** Returns why a user with this role may not be given the password. */
+export function rolePasswordProblem(
+  role: Role | undefined,
+  password: string | undefined,
+): string | undefined {
+  if (role === undefined || password === undefined || [...password].length >= ROLE_PASSWORD_LENGTH_MIN)
+    return undefined;
+  return `The password of a user with the role ${role} must have at least ${ROLE_PASSWORD_LENGTH_MIN} characters.`;
+}
+
+/** The mechanism whose hash the change removes without naming it, because it is of the password being replaced. */
+export function outdatedMechanism(
+  before: StoredPassword | undefined,
+  change: ScramChange | undefined,
+): ScramMechanism | undefined {
+  if (!before?.isDerivedPair || !change || !SCRAM_MECHANISMS.some((mechanism) => change[mechanism]))
+    return undefined;
+  return SCRAM_MECHANISMS.find((mechanism) => change[mechanism] === undefined);
+}
+
 /**
- * Applies SCRAM changes and returns the new password hash. Setting a SCRAM credential discards any Mosquitto hash,
- * because the old password would otherwise stay valid.
+ * Applies SCRAM changes. Setting a SCRAM credential discards any Mosquitto hash, because the old password would
+ * otherwise stay valid.
  */
-export function mergeScram(passwordHash: string | undefined, change: ScramChange): string | undefined {
-  const before = (parseHashes(passwordHash ?? '') ?? []).filter((hash) => hash.kind !== 'mosquitto');
+export function mergeScram(stored: StoredPassword | undefined, change: ScramChange): StoredPassword {
+  const outdated = outdatedMechanism(stored, change);
+  const before = (parseHashes(stored?.passwordHash ?? '') ?? []).filter((hash) => hash.kind !== 'mosquitto');
   const after = SCRAM_MECHANISMS.flatMap((mechanism) => {
-    const salted = change[mechanism];
+    const salted = mechanism === outdated ? null : change[mechanism];
     if (salted === undefined) return before.filter(({ kind }) => kind === mechanism);
     return salted === null ? [] : [scramHashOf(mechanism, salted)];
   });
-  if (after.length > 0) return formatScramHashes(after);
-  return before.length === 0 ? passwordHash : undefined;
+  if (after.length === 0) return before.length === 0 ? { ...stored } : {};
+  return {
+    passwordHash: formatScramHashes(after),
+    lastMechanism: SCRAM_MECHANISMS.find((mechanism) => change[mechanism]),
+  };
 }

@@ -16,6 +16,7 @@ import {
 import { HubAuthenticator } from './authenticator.ts';
 import { CredentialFactory, loadSaltKey } from './credentials.ts';
 import { HubDeviceLogins } from './devices/device-logins.ts';
+import { FormerDevices } from './devices/former-devices.ts';
 import { PasswordChanges } from './devices/password-changes.ts';
 import { UserDirectory } from './directory.ts';
 import { UserGenerations } from './generations.ts';
@@ -44,6 +45,11 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
     stored.close();
     throw error;
   });
+  const former = await FormerDevices.open(metaStore, generations).catch((error: unknown) => {
+    generations.close();
+    stored.close();
+    throw error;
+  });
   const revocationListeners = new Set<(users?: readonly string[]) => void>();
   const revoke = (users?: readonly string[]): void => {
     for (const listener of revocationListeners) listener(users);
@@ -63,6 +69,7 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
     queue,
     iterations,
     passwordChanges,
+    former,
     config: config.authentication.devices,
     hasExternalLogins: () => hasExternalLogins,
     isReservedName: (name) => reserved.has(name),
@@ -146,6 +153,7 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
       passwordChanges.close();
       loginService?.close();
       jwtKeys.close();
+      former.close();
       generations.close();
       stored.close();
     },

@@ -7,6 +7,7 @@ import type {
   DeviceOutcomes,
   DevicePassword,
   DeviceReadmission,
+  DeviceUnblocking,
   PasswordChangeOptions,
   Principal,
   ReadmissionOptions,
@@ -29,8 +30,10 @@ import type { UserGenerations } from '../generations.ts';
 import { hashGeneratedPassword, hashPassword, type ScramParameters, verifyPassword } from '../hashing.ts';
 import type { LoginQueue } from '../login-queue.ts';
 import { type StoredPassword, type StoredUser, withPassword } from '../stored-user.ts';
+import { rolePasswordProblem } from '../user-change.ts';
 import { type BatchParts, type Decision, writeBatch } from './batch-writer.ts';
 import { denyRuleWrites } from './deny-rules.ts';
+import type { FormerDevices } from './former-devices.ts';
 import type { PasswordChanges } from './password-changes.ts';
 
 /** A removal writes a tombstone, a generation and two rules. */
@@ -41,6 +44,7 @@ interface DeviceLoginParts extends BatchParts {
   readonly queue: LoginQueue;
   readonly iterations: number;
   readonly passwordChanges: PasswordChanges;
+  readonly former: FormerDevices;
   readonly config: { readonly isMarked: boolean; readonly passwordHash: 'scram' | 'sha-512' };
   /** Whether a listener accepts certificates or JWTs. */
   hasExternalLogins(): boolean;
@@ -86,9 +90,26 @@ export class HubDeviceLogins implements DeviceLogins {
     return writeBatch(this.#parts, { actor, items, decide: (device) => this.#check(actor, device) });
   }
 
-  async add(actor: Principal, items: readonly DevicePassword[]): DeviceOutcomes {
+  async add(actor: Principal, items: readonly DevicePassword[], successor?: 'same' | 'new'): DeviceOutcomes {
     await this.#parts.generations.settled();
-    return writeBatch(this.#parts, { actor, items, decide: (device) => this.#add(actor, device) });
+    return writeBatch(this.#parts, {
+      actor,
+      items,
+      ...(successor === 'new' && { itemsPerTransaction: NAMES_PER_TRANSACTION }),
+      decide: (device) => this.#add(actor, device, successor),
+    });
+  }
+
+  formerRemovalMs(name: string): number | undefined {
+    return this.#parts.former.get(name)?.removedAtMs;
+  }
+
+  deletedAtMs(name: string): number | undefined {
+    return this.#parts.former.deletedAtMs(name);
+  }
+
+  historyStartMs(name: string): number | undefined {
+    return this.#parts.former.get(name)?.historyStartMs;
   }
 
   async changePasswords(
@@ -161,15 +182,25 @@ export class HubDeviceLogins implements DeviceLogins {
     });
   }
 
-  unblock(actor: Principal, names: readonly string[]): DeviceOutcomes {
-    return this.#changeNames(actor, names, (name) => {
-      const { removedAtMs, hasDenyRules } = this.#parts.stored.entries.get(name) ?? {};
-      if (removedAtMs === undefined) return 'unchanged';
-      return {
-        entry: undefined,
-        alongside: () => (hasDenyRules ? denyRuleWrites(name, 'delete') : []),
-        action: 'device-unblocked',
-      };
+  async unblock(actor: Principal, items: readonly DeviceUnblocking[]): DeviceOutcomes {
+    const { stored, former } = this.#parts;
+    await former.trim((name) => stored.entries.has(name));
+    return writeBatch(this.#parts, {
+      actor,
+      items,
+      itemsPerTransaction: NAMES_PER_TRANSACTION,
+      decide: ({ name, removedAtMs: originalAtMs }) => {
+        const { removedAtMs, hasDenyRules } = stored.entries.get(name) ?? {};
+        if (removedAtMs === undefined) return 'unchanged';
+        return {
+          entry: undefined,
+          alongside: () => [
+            former.unblocking(name, removedAtMs, originalAtMs),
+            ...(hasDenyRules ? denyRuleWrites(name, 'delete') : []),
+          ],
+          action: 'device-unblocked',
+        };
+      },
     });
   }
 
@@ -221,17 +252,25 @@ export class HubDeviceLogins implements DeviceLogins {
     return deviceNameProblem(name) === undefined && !this.#parts.isReservedName(name);
   }
 
-  async #add(actor: Principal, { name, password }: DevicePassword): Promise<Decision> {
-    const { generations } = this.#parts;
+  async #add(
+    actor: Principal,
+    { name, password }: DevicePassword,
+    successor: 'same' | 'new' | undefined,
+  ): Promise<Decision> {
+    const { generations, former } = this.#parts;
     if (!this.#isValidName(name) || (password !== undefined && !isValidPassword(password))) return 'invalid';
     const outcome = await this.#check(actor, { name, password });
     if (outcome !== 'not-found') return outcome;
+    if (successor === undefined && former.get(name) !== undefined) return 'has-leftovers';
     const hash = password === undefined ? {} : await this.#hash(actor, password, []);
     const addedAtMs = this.settings().marksDevices ? this.#nowMs() : undefined;
     return {
       entry: { source: 'runtime', ...hash, tokens: [], addedAtMs },
       // A new user must not inherit the sessions of a `[[user]]` whose deletion waits for another node.
-      alongside: () => (generations.isDeclared(name) ? generations.deletion(name) : []),
+      alongside: () => [
+        ...(generations.isDeclared(name) ? generations.deletion(name) : []),
+        ...(successor === 'new' ? former.freshStart(name) : []),
+      ],
       action: 'user-created',
       details: { passwordChanged: password !== undefined, isDevice: addedAtMs !== undefined },
     };
@@ -297,6 +336,7 @@ export class HubDeviceLogins implements DeviceLogins {
     if (outcome === 'other-password' && endsAtOnce && !replace) return outcome;
     // The device may already have stored an unused password, so replacing that could lock it out.
     const isNew = outcome === 'other-password' || (outcome === 'changing' && replace === true);
+    if (isNew && rolePasswordProblem(user.role, password) !== undefined) return 'invalid';
     const salts = user.credentials.filter(isScram).map(({ parameters }) => parameters);
     const next = isNew ? await this.#hash(actor, password, salts) : entry.next;
     const oldUntilMs = oldPasswordUntilMs ?? entry.next?.oldUntilMs;
@@ -331,6 +371,7 @@ export class HubDeviceLogins implements DeviceLogins {
     const { queue, iterations } = this.#parts;
     return {
       passwordHash: await queue.hash(actor.remoteAddress, () => hashPassword(password, iterations, salts)),
+      isDerivedPair: true,
     };
   }
 }

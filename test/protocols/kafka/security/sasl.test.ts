@@ -186,7 +186,7 @@ test.each(['deleted', 'given a new password'])(
     await waiting;
     await (change === 'deleted'
       ? users.remove(TEST_ACTOR, 'bob')
-      : users.put(TEST_ACTOR, 'bob', { password: 'new' }, 'update'));
+      : users.put(TEST_ACTOR, 'bob', { password: 'new password' }, 'update'));
     expect(await fetched).toContain('closed');
     expect(await mayDescribe(admin)).toBe(true);
   },

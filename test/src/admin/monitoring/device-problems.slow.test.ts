@@ -119,7 +119,8 @@ describe.each(MODES)('%s', (mode) => {
     const bob = await connect(site.port('mqtt'), credentials('bob'));
     for (let count = 0; count < 3; count++) await publish(bob, 'plant/bob', { payload: Buffer.from(value) });
     expect((await site.post('/api/v1/topics/plant/records', { value })).ok).toBe(true);
-    await site.hub.users.put(TEST_ACTOR, 'etl', { password: 'secret', role: 'operator' }, 'create');
+    await site.hub.users.put(TEST_ACTOR, 'etl', { password: 'secret' }, 'create');
+    await site.hub.users.put(TEST_ACTOR, 'etl', { role: 'operator' }, 'update');
     await Promise.all(site.brokers.map(({ hub }) => hub.cluster.sync()));
     const producer = new Kafka({
       brokers: [`127.0.0.1:${site.port('kafka')}`],

@@ -259,7 +259,7 @@ describe('local users', () => {
     service.replies.set('heir', { is_superuser: true });
     const { principal } = accepted(await logIn('heir'));
     const client = await connect(running.port('mqtt'), credentials('heir'));
-    await hub.users.put(TEST_ACTOR, 'heir', { password: 'local', role: 'admin' }, 'create');
+    await hub.users.put(TEST_ACTOR, 'heir', { password: 'local-password', role: 'admin' }, 'create');
     expect(await client.expect('disconnect')).toMatchObject({ reasonCode: 0x87 });
     expect(hub.access.allows(principal, 'read', 'topic', 'orders')).toBe(false);
     expect(await logIn('heir')).toEqual(REJECTED);

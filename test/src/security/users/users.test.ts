@@ -112,7 +112,7 @@ describe('run-time users', () => {
     const { exchange, final } = await scram(256, 'valve');
     expect(await put('valve', { role: 'viewer' })).toMatchObject({ role: 'viewer', hasPassword: true });
     expect(login.isValid()).toBe(true);
-    await put('valve', { password: 'new' });
+    await put('valve', { password: 'new password' });
     await closed;
     expect([login.isValid(), await exchange.step(final), await logIn('valve')]).toEqual([
       false,

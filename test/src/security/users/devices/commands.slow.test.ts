@@ -106,12 +106,12 @@ test.each([
 test.each(['mark', 'passwd', 'remove'])(
   'devices %s skips people and unknown names, but not the others',
   async (command) => {
-    await hub.users.put(TEST_ACTOR, 'maria', { password: 'hers', role: 'viewer' }, 'upsert');
+    await hub.users.put(TEST_ACTOR, 'maria', { password: 'her password', role: 'viewer' }, 'upsert');
     await hub.users.put(TEST_ACTOR, `for-${command}`, { password: 'its' }, 'create');
     expect(await polylog(`devices ${command} admin maria typo for-${command}`)).toEqual(
       failure(': 1. Unchanged: 0. Skipped: 3.'),
     );
-    expect(await accepts('maria', 'hers')).toBe(true);
+    expect(await accepts('maria', 'her password')).toBe(true);
   },
 );
 

@@ -41,6 +41,7 @@ test("the restore's two commands repeat the removals and the password changes", 
   rmSync(join(directory.path, 'data'), { recursive: true });
   const output = await succeed('restore fleet.tar data');
   expect(output).toMatch(/warning: .*removed since then can log in again/);
+  expect(output).toMatch(/repeat .*access rule/);
   await start();
   expect([await accepts('stolen', old['stolen']), await accepts('renewed')]).toEqual([true, false]);
   // Without its history, the file could be an old copy.
@@ -72,4 +73,34 @@ test("the restore's two commands repeat the removals and the password changes", 
   await succeed('devices passwd late --out other.csv --replace --old-until now');
   await succeed('devices add late --restore --force');
   expect(await accepts('late')).toBe(true);
+}, 60_000);
+
+test('a restore admits the new device of a name that the backup has unblocked, and deletes nothing', async () => {
+  const { directory, ports, write, read, polylog, succeed, http, accepts } = await createSite();
+  onTestFinished(directory.remove);
+  async function start() {
+    const { port, stop } = await startSecureHub(fleetToml(), { directory: directory.path });
+    Object.assign(ports, { adminPort: port('http'), mqttPort: port('mqtt') });
+    onTestFinished(stop);
+    return stop;
+  }
+  const stop = await start();
+  await succeed('devices add reused --out first.csv');
+  await succeed('access allow reused read --mqtt commands/@north/#');
+  for (const action of ['remove', 'unblock'])
+    await http(`device-logins:${action}`, { devices: [{ name: 'reused' }] });
+  await succeed('backup fleet.tar');
+  await succeed('devices add reused --keep');
+  await stop();
+  rmSync(join(directory.path, 'data'), { recursive: true });
+  await succeed('restore fleet.tar data');
+  await start();
+
+  write('copy.csv', read('devices.csv'));
+  for (const file of ['first.csv', 'copy.csv'])
+    expect((await polylog(`devices add reused --restore --out ${file}`)).code, file).toBe(1);
+  await succeed('devices remove --repeat');
+  await succeed('devices add --from devices.csv --restore');
+  expect(await accepts('reused')).toBe(true);
+  expect(await succeed('access list')).toContain('@north');
 }, 60_000);

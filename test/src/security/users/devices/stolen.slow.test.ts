@@ -162,21 +162,17 @@ test('no order of commands without --force admits a removed password', async () 
     const rowPassword = () => new RegExp(`^${name},${name},([^,]*)`, 'm').exec(read('model.csv'))?.[1];
     const [known, stolen] = [new Set<string>(), new Set<string>()];
     const steps: string[] = [];
-    // Neither the hub nor the file knows of a removal that was both made and unblocked without the file.
-    let isUnrecorded = false;
     for (let count = 0; count < 14; count++) {
       const choices = [
         ...['remove', 'unblock', 'add'].flatMap((action) => [action, `dashboard ${action}`]),
         ...['passwd', 'readmit', 'readmit --first', 'readmit --back 1', 'readmit --from model.txt'],
-        ...(isUnrecorded ? [] : ['add --restore']),
+        'add --restore',
       ];
       const step = ['add', 'passwd'][count] ?? choices[random.below(choices.length)]!;
       steps.push(step);
-      const wasBlocked = node.hub.users.devices.removed.has(name);
       if (step.startsWith('dashboard')) known.add(await dashboard(step.split(' ')[1]!, name));
       else await polylog(`devices ${step}${step.includes('--from') ? '' : ` ${name}`} ${file}`);
       known.add(rowPassword());
-      isUnrecorded ||= step === 'dashboard unblock' && wasBlocked;
       if (node.hub.users.devices.removed.has(name)) for (const each of known) if (each) stolen.add(each);
       if (!node.hub.users.devices.added.has(name)) continue;
       for (const password of stolen) expect(await accepts(name, password), steps.join(', ')).toBe(false);
@@ -223,7 +219,7 @@ describe('readmit --from', () => {
     await succeed('devices passwd upgraded');
     // Like an entry of release 0.9.0, this one says nothing about its password's use.
     for (const action of ['remove', 'unblock']) await dashboard(action, 'upgraded');
-    await succeed('devices add upgraded --restore');
+    await http('device-logins:add', { devices: [{ name: 'upgraded', password: passwordOf('upgraded') }] });
     const device = await logIn('upgraded');
     expect(node.hub.users.deviceLogins!.hasSwitched('upgraded')).toBe(false);
     write('one.txt', 'upgraded\n');

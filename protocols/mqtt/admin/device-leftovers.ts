@@ -1,0 +1,45 @@
+// Finds and deletes the messages that a removed device has left on its topics.
+import { inProcessPrincipal } from '../../access/principals.ts';
+import { deviceTopicsOf } from '../../mapping/device-topics.ts';
+import type { AppendRejected, LeftoverMessages } from '../../port/index.ts';
+import type { Context } from '../client.ts';
+import { createRetainedAdmin } from './retained.ts';
+
+export async function countLeftovers(
+  context: Context,
+  name: string,
+  removedAtMs: number,
+): Promise<LeftoverMessages> {
+  const { hub, lastValues } = context;
+  const principal = inProcessPrincipal('');
+  const topics = new Set<string>();
+  for (const filter of deviceTopicsOf(hub.settings).ownFilters(name)) {
+    await lastValues.refresh(filter);
+    for (const value of await lastValues.find({ filter, principal, limit: Number.POSITIVE_INFINITY }))
+      if (value.valueBytes > 0 && value.timestampMs <= removedAtMs) topics.add(value.topic);
+  }
+  return { retained: (await retainedUntil(context, name, removedAtMs)).length, lastValues: topics.size };
+}
+
+export async function deleteLeftovers(
+  context: Context,
+  name: string,
+  removedAtMs: number,
+): Promise<AppendRejected | undefined> {
+  const deleted = await context.retained.delete(await retainedUntil(context, name, removedAtMs));
+  return typeof deleted === 'number' ? undefined : deleted;
+}
+
+async function retainedUntil(context: Context, name: string, timeMs: number): Promise<string[]> {
+  const { hub, retained } = context;
+  const topics = new Set<string>();
+  for (const filter of deviceTopicsOf(hub.settings).ownFilters(name)) {
+    await retained.settled(retained.scopeOf(filter));
+    for await (const topic of createRetainedAdmin(context).topics(filter, inProcessPrincipal(''), 'write'))
+      topics.add(topic);
+  }
+  return [...topics].filter((topic) => {
+    const entry = retained.find(topic)?.entry;
+    return entry !== undefined && entry.timestampMs <= timeMs;
+  });
+}
