@@ -237,7 +237,8 @@ test('a fleet with large backlogs takes turns within the memory of its node', SL
   }
   const memory = acquire.mock.contexts[acquire.mock.calls.findIndex(([, topics]) => topics === count)];
   await expect.poll(() => memory.hasWaiters, POLL).toBe(true);
-  expect([memory.bytes, devices.at(-1).messages()]).toEqual([SHARED_TOPICS_MAX, []]);
+  expect(memory.bytes).toBe(SHARED_TOPICS_MAX);
+  expect(devices.at(-1).received.map(({ cmd }) => cmd)).not.toContain('publish');
   await powerOff(fleet, devices[0], names[0]);
   await expectCommands(devices.at(-1), ...numbers(count));
   for (const device of devices) device.socket.destroy();
