@@ -65,6 +65,7 @@ export type { PartitionLog } from './partition/partition-log.ts';
 export { sequenceAfter } from './producers/producer-state.ts';
 export { readLastRecord } from './recovery/last-record.ts';
 export type { ScrubStatus } from './repair/scrubber.ts';
+export { excessSegmentCount } from './segments/retention.ts';
 export {
   assertMetaKey,
   counterKeyOf,

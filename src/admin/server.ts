@@ -81,6 +81,7 @@ import { sinkRoutes } from './sinks/routes.ts';
 import { tailRoute } from './tail/routes.ts';
 import { topicOffsetRoutes } from './topics/offset-routes.ts';
 import { topicPartitionRoutes } from './topics/partition-routes.ts';
+import { retentionPreviewRoute } from './topics/retention-route.ts';
 import { topicRoutes } from './topics/routes.ts';
 import { validationRoutes } from './topics/validation-routes.ts';
 import { transactionRoutes } from './transactions/routes.ts';
@@ -187,6 +188,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   topicRoutes(server, target);
   validationRoutes(server, target);
   topicOffsetRoutes(server, target);
+  retentionPreviewRoute(server, target);
   topicPartitionRoutes(server, target);
   recordRoutes(server, target, limits, auth);
   produceRoutes(server, target);

@@ -60,7 +60,11 @@ export function isExpired(segment: AgedSegment, now: ClockReading, config: LogCo
  * @param sizes sizes of the closed segments, oldest first
  * @param logBytes total size, including the active segment
  */
-export function excessSegmentCount(sizes: Iterable<number>, logBytes: number, config: LogConfig): number {
+export function excessSegmentCount(
+  sizes: Iterable<number>,
+  logBytes: number,
+  config: Pick<LogConfig, 'retentionBytes'>,
+): number {
   let surplusBytes = logBytes - config.retentionBytes;
   let count = 0;
   for (const bytes of sizes) {

@@ -166,7 +166,7 @@ it('repeats a part that has reached the time limit', async () => {
 
 it('explains a bad time, a bad filter and a field without numbers', async () => {
   for (const [fields, message] of [
-    [{ From: 'noon' }, 'Invalid time "noon"'],
+    [{ From: 'noon' }, '"noon" is not a time'],
     [{ From: '-1h', Field: 'absent' }, 'without a number'],
     [{ 'MQTT topic or filter': 'a/#/b' }, 'ilter: '],
   ]) {

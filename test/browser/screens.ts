@@ -34,10 +34,11 @@ export function testScreens(site: Site, ui: Dashboard): void {
     await ui.fill({ Name: 'scratch', Partitions: '2' });
     await ui.confirm('Create');
     await ui.click('Add partitions');
-    await ui.confirm('Add');
+    await ui.click('Add');
+    await ui.confirm('Add 1 partition');
     await ui.seesColumn(1, ['0', '1', '2'], ui.card('Partitions'));
     await ui.click('Edit', ui.row('retention.ms'));
-    await ui.fill({ Value: '123456' });
+    await ui.fill({ Value: '123456ms' });
     await ui.confirm('Save');
     await ui.sees('retention.ms 123,456 ms topic');
     await ui.click('Delete topic');
@@ -92,6 +93,7 @@ export function testScreens(site: Site, ui: Dashboard): void {
     await ui.click('Add user property');
     await ui.fill({ Topic: 'sent/1', Payload: HTML, 'User property name': 'a', 'User property value': HTML });
     await ui.click('Publish', ui.card('New message'));
+    await ui.click('Create topic and send');
     await ui.sees('at offset 0');
     await ui.click('Kafka record');
     await ui.fill({ Topic: 'sent', Key: 'sent/2', Value: 'two' });

@@ -133,6 +133,7 @@ it("signs in, writes and downloads under a reverse proxy's sub-path", async () =
   await ui.click('Publish');
   await ui.fill({ Topic: 'proxied', Payload: 'through' });
   await ui.click('Publish', ui.card('New message'));
+  await ui.click('Create topic and send');
   await ui.click('View record');
   expect(String(await ui.download('Download value'))).toBe('through');
   expect(ui.page.url()).toContain(`${base}/#/records`);

@@ -53,7 +53,7 @@ const resetBody = z
     to: z.string().max(256).meta({ description: RESET_FORMS }),
     topics: z.array(topicParam).min(1).max(PARTITIONS_MAX).optional().meta({
       description:
-        'Resets every partition of these topics. Without `topics` or `partitions`, all committed offsets are reset.',
+        'Resets every partition of these topics. Default without `partitions`: the topics in which the group has a commit.',
     }),
     partitions: z.array(topicPartitionSchema).min(1).max(PARTITIONS_MAX).optional(),
     dryRun: z.boolean().optional().meta({ description: 'Returns the result without applying it.' }),
@@ -152,8 +152,9 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
       const isNewGroup = target.groups.get(groupId) === undefined && hasSelection(request.body);
       if (!isNewGroup && requireGroup(target.groups, groupId).members.length > 0)
         throw groupError({ error: 'not-empty', message: `group "${groupId}" has active members` });
-      const committed = committedByPartition(target.groups.offsets(groupId) ?? []);
-      const partitions = partitionsToReset(request.body, committed, (topic) => {
+      const commits = target.groups.offsets(groupId) ?? [];
+      const committed = committedByPartition(commits);
+      const partitions = partitionsToReset(request.body, commits, (topic) => {
         // Access is checked first, so that the error does not reveal whether the topic exists.
         requireAccess(hub.access, request.principal, 'read', 'topic', topic);
         return requireTopic(hub.topics, topic);
@@ -230,15 +231,13 @@ function committedByPartition(offsets: readonly GroupOffset[]): Map<string, numb
 /** @throws AdminError not_found */
 function partitionsToReset(
   body: z.output<typeof resetBody>,
-  committed: ReadonlyMap<string, number>,
+  offsets: readonly GroupOffset[],
   lookUpTopic: (name: string) => TopicView,
 ): Partition[] {
   const topicPartitions: GroupTopicPartition[] = [...(body.partitions ?? [])];
-  for (const name of body.topics ?? [])
+  const names = hasSelection(body) ? body.topics : new Set(offsets.map(({ topic }) => topic));
+  for (const name of names ?? [])
     for (const partition of lookUpTopic(name).partitions) topicPartitions.push(partition);
-  if (body.partitions === undefined && body.topics === undefined) {
-    for (const key of committed.keys()) topicPartitions.push(parsePartitionKey(key));
-  }
   const uniquePartitions = new Map(
     topicPartitions.map((topicPartition) => [partitionKey(topicPartition), topicPartition]),
   );
@@ -324,9 +323,4 @@ function partitionItem(
 
 function partitionKey({ topic, partition }: GroupTopicPartition): string {
   return `${topic}/${partition}`;
-}
-
-function parsePartitionKey(key: string): GroupTopicPartition {
-  const slash = key.lastIndexOf('/');
-  return { topic: key.slice(0, slash), partition: Number(key.slice(slash + 1)) };
 }

@@ -109,3 +109,7 @@ export const queueFields = {
 
 /** {@link queueFields} for an item that can lack a queue. */
 export const optionalQueueFields = z.strictObject(queueFields).partial().shape;
+
+export const createTopicQuery = z.object({
+  createTopic: booleanQuery('With false, a missing Kafka topic gives `not_found` instead of being created.'),
+});

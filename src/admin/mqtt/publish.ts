@@ -9,10 +9,11 @@ import { auditDenial } from '../http/access.ts';
 import { textEncoding, textToBytes } from '../http/byte-text.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { count, errorResponses } from '../http/schemas.ts';
+import { count, createTopicQuery, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { chargeWrite } from '../http/write-quota.ts';
 import { mismatchError } from '../records/schema-check.ts';
+import { requireTopic } from '../topics/errors.ts';
 import { requireMessaging } from './mqtt-admin.ts';
 
 /** Fits a base64-encoded message of the default `max.message.bytes`. */
@@ -97,6 +98,20 @@ export function admitUpload(
     throw auditDenial(hub.access, principal, 'write', 'mqtt', '#');
 }
 
+/** @throws AdminError `not_found`, but only to a caller who may publish the message */
+async function requireKafkaTopic(
+  target: AdminTarget,
+  principal: Principal,
+  mqttTopic: string,
+): Promise<void> {
+  const { topics, access, cluster } = target.hub;
+  const mapping = requireMessaging(target).mappings.ofTopic(mqttTopic, '', principal.name);
+  const name = typeof mapping === 'string' ? undefined : mapping.topic;
+  if (name === undefined || topics.get(name) !== undefined) return;
+  await cluster.sync();
+  if (access.allowsMqtt(principal, 'write', mqttTopic, name)) requireTopic(topics, name);
+}
+
 export function publishError(refusal: MessageNotPublished): AdminError {
   if (refusal.refused === 'schema') return mismatchError('payload', refusal);
   return new AdminError(REJECTION_CODES[refusal.refused], refusal.message);
@@ -114,6 +129,7 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
       operationId: 'publishMqttMessage',
       summary: 'Publish an MQTT message. Responds when it is stored.',
       tags: ['mqtt'],
+      querystring: createTopicQuery,
       body: bodySchema,
       response: { 200: publishedSchema, ...errorResponses },
     },
@@ -127,6 +143,7 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
         correlationData,
         ...options
       } = request.body;
+      if (request.query.createTopic === false) await requireKafkaTopic(target, request.principal, topic);
       const { quotas } = target.hub;
       // A chunked request has no Content-Length, so the parsed body is measured.
       if (quotas.active)

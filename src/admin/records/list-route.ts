@@ -84,6 +84,9 @@ const recordsQuery = z.strictObject({
     .max(64)
     .optional()
     .meta({ description: 'Exclusive end position. Default: the current end.' }),
+  countFrom: z.enum(['end', 'to']).optional().meta({
+    description: 'The position from which a negative `from` counts back. Default: end.',
+  }),
   partition: partitionsQuery,
   limit: z
     .string()
@@ -282,12 +285,14 @@ async function resolveSelection(
   const trimmed: number[] = [];
   const spans = await mapConcurrently(endOffsets, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
     try {
+      const origin =
+        query.countFrom === 'to' ? await resolveFilteredPosition(partition, to, end, search) : end;
       const span = {
         partition: partition.partition,
         from:
           from.kind === 'time'
             ? ((await partition.offsetForTime(from.timestampMs, search.upTo))?.offset ?? end)
-            : await resolveFilteredPosition(partition, from, end, search),
+            : await resolveFilteredPosition(partition, from, origin, search),
         to: to.kind === 'time' ? end : await resolveFilteredPosition(partition, to, end, search),
       };
       if (await precedesLog(search.hub, partition, from)) trimmed.push(partition.partition);

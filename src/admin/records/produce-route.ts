@@ -8,10 +8,10 @@ import { requireAccess } from '../http/access.ts';
 import { AdminError, ERROR_STATUS } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
 import { memoryOf } from '../http/request-memory.ts';
-import { count, partialErrors, topicParam } from '../http/schemas.ts';
+import { count, createTopicQuery, partialErrors, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { chargeWrite } from '../http/write-quota.ts';
-import { topicError } from '../topics/errors.ts';
+import { requireTopic, topicError } from '../topics/errors.ts';
 import { acceptRecords, appendRecords, type RecordOutcome, requireOpenTopic } from './append.ts';
 import { parseRecordBody, parsingBytes, recordInputSchema } from './input.ts';
 
@@ -71,13 +71,14 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget): void {
       tags: ['records'],
       consumes: ['application/json', NDJSON],
       params: z.strictObject({ topic: topicParam }),
+      querystring: createTopicQuery,
       body: recordInputSchema,
       response: { 200: appendedSchema, ...appendErrors },
     },
     handler: (request, reply) =>
       memoryOf(request).during(async () => {
         const { params, principal, headers } = request;
-        const topic = await writableTopic(params.topic, principal);
+        const topic = await writableTopic(params.topic, principal, request.query.createTopic);
         // With `rawBody`, the body is a Buffer regardless of the schema.
         const body = (request.body as unknown as Buffer | undefined) ?? Buffer.alloc(0);
         const isNdjson = headers['content-type']?.split(';', 1)[0]?.trim().toLowerCase() === NDJSON;
@@ -107,12 +108,12 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget): void {
   });
 
   /** Auto-creates the topic if the configuration allows it. */
-  async function writableTopic(name: string, principal: Principal): Promise<TopicView> {
+  async function writableTopic(name: string, principal: Principal, mayCreate = true): Promise<TopicView> {
     requireAccess(hub.access, principal, 'write', 'topic', name);
     if (hub.topics.get(name) === undefined) await hub.cluster.sync();
     const topic = hub.topics.get(name);
     requireOpenTopic(hub, name, topic);
-    if (topic !== undefined) return topic;
+    if (topic !== undefined || !mayCreate) return topic ?? requireTopic(hub.topics, name);
     requireAccess(hub.access, principal, 'create', 'topic', name);
     const created = await hub.topics.ensure(name, principal, ownerOf(hub.access, principal));
     if ('error' in created) throw topicError(created);

@@ -338,7 +338,9 @@ export class Tail {
     const { hub, output, position } = this.#options;
     // Clients can ignore `position` events, which only update the last event ID.
     const needsPositionEvent = position.size > ID_PER_RECORD_PARTITIONS_MAX;
-    output.write(needsPositionEvent ? `${text}${this.#formatEvent('position', '{}')}` : text);
+    // The position also covers dropped records, so their count must precede it.
+    const suffix = needsPositionEvent ? this.#droppedEvent() + this.#formatEvent('position', '{}') : '';
+    output.write(text + suffix);
     this.reportHeld();
     this.#lastWriteAtMs = hub.clock.monotonic();
   }

@@ -128,7 +128,7 @@ export function addGroupCommands(cli: CommandLine): void {
     .requiredOption('--to <target>', 'earliest, latest, offset:N, time:T or shift:N')
     .option(
       '-t, --topic <topic>',
-      'topic to reset (repeatable; default: all partitions with a committed offset)',
+      'topic to reset (repeatable; default: every topic with a committed offset)',
       collect,
     )
     .option('--dry-run', 'show the new offsets without committing them')

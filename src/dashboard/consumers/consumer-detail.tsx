@@ -2,7 +2,7 @@ import { useRef } from 'preact/hooks';
 import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import type { Consumer } from '../api/types.ts';
-import { formatCount } from '../format/numbers.ts';
+import { formatCount, plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Chart } from '../ui/chart.tsx';
 import { Action, Confirm } from '../ui/dialog.tsx';
@@ -71,8 +71,7 @@ export function ConsumerDetail({ protocol, id }: Pick<Consumer, 'protocol' | 'id
         )}
         {resource.data?.persistent && (
           <Confirm label={isGroup ? 'Delete group' : 'Delete session'} onConfirm={remove}>
-            Delete <b>{id}</b> and its{' '}
-            {isGroup ? 'committed offsets' : 'subscriptions and undelivered messages'}? This cannot be undone.
+            Delete <b>{id}</b> and its {describeState(resource.data)}? This cannot be undone.
           </Confirm>
         )}
         {isGroup && (
@@ -118,6 +117,14 @@ function positions({ partitions, uncommittedPartitions = [] }: Detail): Position
     rows.set(key, { ...row, offset: null, lag: 0, owner: rows.get(key)?.owner ?? null });
   }
   return [...rows.values()].sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition);
+}
+
+function describeState(detail: Detail): string {
+  const { protocol, partitions } = detail;
+  if (protocol === 'kafka')
+    return plural(partitions.filter(({ offset }) => offset !== null).length, 'committed offset');
+  const queued = plural(detail.queued ?? detail.lag, 'undelivered message');
+  return `subscriptions and ${detail.queuedIsEstimate ? 'up to ' : ''}${queued}`;
 }
 
 function uncommittedNote({ uncommittedRecords }: Detail): string {

@@ -1,10 +1,10 @@
-import { useState } from 'preact/hooks';
 import { path, send } from '../api/client.ts';
-import { formatCount } from '../format/numbers.ts';
+import { formatCount, plural } from '../format/numbers.ts';
+import { toAddressTime } from '../format/times.ts';
 import { Input, Select, useFields } from '../ui/controls.tsx';
-import { Form } from '../ui/form.tsx';
-import { Empty } from '../ui/states.tsx';
+import { Confirmation, Form } from '../ui/form.tsx';
 import { type Column, Table } from '../ui/table.tsx';
+import { TimeInput } from '../ui/time.tsx';
 
 interface Change {
   topic: string;
@@ -14,7 +14,7 @@ interface Change {
 }
 
 const TARGETS = { earliest: 'Earliest', latest: 'Latest', offset: 'Offset', time: 'Time', shift: 'Shift by' };
-const EXAMPLES: Readonly<Record<string, string>> = { offset: '0', time: '-1h', shift: '-100' };
+const EXAMPLES: Readonly<Record<string, string>> = { offset: '0', shift: '-100' };
 
 const COLUMNS: Column<Change>[] = [
   { title: 'Topic', class: 'fill', cell: ({ topic }) => topic },
@@ -56,38 +56,52 @@ export function ResetOffsets({ group, close }: { group: string; close(): void })
 
 /** A reset can be applied only after a preview of the same values. */
 function ResetForm({ note, preview: loadPreview, apply, close }: ResetFormProps) {
-  const [values, bind] = useFields({ target: 'earliest', value: '', topic: '' });
-  const [preview, setPreview] = useState<{ values: object; partitions: Change[] }>();
-  const { target, value, topic } = values;
-  const isPreviewed = preview?.values === values;
-  const request = {
-    to: target in EXAMPLES ? `${target}:${value}` : target,
-    topics: topic ? [topic] : undefined,
-  };
-  async function dryRun() {
+  const [{ target, to, topic }, bind] = useFields({ target: 'earliest', to: '', topic: '' });
+  async function preview() {
+    const value = target === 'time' ? toAddressTime(to) : to;
+    const request = {
+      to: target === 'time' || target in EXAMPLES ? `${target}:${value}` : target,
+      topics: topic ? [topic] : undefined,
+    };
     const { partitions } = await loadPreview(request);
-    setPreview({ values, partitions });
+    if (partitions.length === 0) throw new Error('There are no offsets to reset. Enter a topic.');
+    const effect = (
+      <>
+        <p>{summarize(partitions)}</p>
+        <Table rows={partitions} columns={COLUMNS} />
+      </>
+    );
+    return new Confirmation({
+      label: 'Apply reset',
+      effect,
+      run: () => apply(request, partitions).then(close),
+    });
   }
   return (
-    <Form
-      submit={isPreviewed ? 'Apply reset' : 'Preview'}
-      kind={isPreviewed ? 'danger' : 'primary'}
-      onSubmit={isPreviewed ? () => apply(request, preview.partitions).then(close) : dryRun}
-      onCancel={close}
-    >
+    <Form submit="Preview" onSubmit={preview} onCancel={close}>
       <p class="muted">{note}</p>
       <div class="fields">
         <Input label="Topic" placeholder="All" {...bind('topic')} />
         <Select label="Reset to" options={TARGETS} {...bind('target')} />
-        {target in EXAMPLES && (
-          <Input label="Value" required placeholder={EXAMPLES[target]} {...bind('value')} />
-        )}
       </div>
-      {isPreviewed && (
-        <Table rows={preview.partitions} columns={COLUMNS} empty={<Empty title="No offsets to reset" />} />
+      {target === 'time' && <TimeInput label="Value" required {...bind('to')} />}
+      {target in EXAMPLES && (
+        <Input label="Value" type="number" required placeholder={EXAMPLES[target]} {...bind('to')} />
       )}
     </Form>
   );
+}
+
+function summarize(changes: readonly Change[]): string {
+  const moves = changes.map(({ before, after }) => (before === null || after === null ? 0 : after - before));
+  const total = (sign: number) => moves.reduce((sum, move) => sum + Math.max(0, sign * move), 0);
+  const fresh = changes.filter(({ before, after }) => before === null && after !== null).length;
+  const unchanged = changes.filter(({ after }) => after === null).length;
+  return [
+    `The reset skips ${plural(total(1), 'record')} and repeats ${formatCount(total(-1))}.`,
+    fresh > 0 ? `It also sets the first offset of ${plural(fresh, 'partition')}.` : '',
+    unchanged > 0 ? `It cannot shift ${plural(unchanged, 'partition')} without an offset.` : '',
+  ].join(' ');
 }
 
 /** Resets a sink or a bridge. */

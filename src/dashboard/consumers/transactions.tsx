@@ -1,10 +1,12 @@
 import { get, path, send } from '../api/client.ts';
-import { formatCount, formatTime } from '../format/numbers.ts';
+import { useApi } from '../api/hooks.ts';
+import { formatCount, plural } from '../format/numbers.ts';
 import { Confirm } from '../ui/dialog.tsx';
 import { Card } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
+import { Time } from '../ui/time.tsx';
 
 interface Transaction {
   transactionalId: string;
@@ -16,7 +18,7 @@ interface Transaction {
 const COLUMNS: Column<Transaction>[] = [
   { title: 'Transactional ID', class: 'fill', cell: (row) => row.transactionalId },
   { title: 'Producer', class: 'number optional', cell: (row) => row.producerId },
-  { title: 'Started', class: 'optional', cell: (row) => formatTime(row.startedAtMs) },
+  { title: 'Started', class: 'optional', cell: (row) => <Time ms={row.startedAtMs} /> },
   { title: 'Timeout', class: 'number', cell: (row) => `${formatCount(row.timeoutMs / 1000)} s` },
   {
     title: '',
@@ -27,12 +29,17 @@ const COLUMNS: Column<Transaction>[] = [
         kind="quiet"
         onConfirm={() => abort(transactionalId, startedAtMs)}
       >
-        Abort the transaction of <b>{transactionalId}</b>? Its records are discarded and its producer is
-        fenced.
+        Abort the transaction of <b>{transactionalId}</b>? Its records <Extent id={transactionalId} /> are
+        discarded and its producer is fenced.
       </Confirm>
     ),
   },
 ];
+
+function Extent({ id }: { id: string }) {
+  const { data } = useApi<{ partitions: unknown[] }>(path`transactions/${id}`, 0);
+  return <>{data && `in ${plural(data.partitions.length, 'partition')}`}</>;
+}
 
 /** The producer may have begun its next transaction while the dialog was open. */
 async function abort(transactionalId: string, startedAtMs: number | null): Promise<void> {

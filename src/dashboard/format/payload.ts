@@ -28,6 +28,13 @@ const PREVIEW_CHARACTERS = 200;
 const INDENT_MAX = 32;
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g;
 const PATH_NAME = /"(?:[^"\\]|\\.)*"(?=\.|$)|[^.]+/g;
+// biome-ignore lint/suspicious/noControlCharactersInRegex: these characters are what it detects.
+const CONTROL_CHARACTER = /[\0-\x08\x0b\x0c\x0e-\x1f\x7f]/;
+
+/** Binary data can be valid UTF-8, but then almost always has a control character. */
+export function isText({ value, valueEncoding }: EncodedValue): boolean {
+  return valueEncoding !== 'base64' && !CONTROL_CHARACTER.test(value ?? '');
+}
 
 export function parseView(text: string | undefined): View {
   return text !== undefined && Object.hasOwn(VIEWS, text) ? (text as View) : 'auto';
@@ -43,10 +50,10 @@ export function bytesOf({ value, valueEncoding }: EncodedValue): Uint8Array {
 }
 
 /**
- * Switches to base64 if editing would alter the text: an input drops line breaks, and a textarea drops carriage returns.
+ * Switches to base64 for binary data, or if editing would alter the text: an input drops line breaks, and a textarea drops carriage returns.
  */
 export function editableValue(source: EncodedValue, control: 'input' | 'textarea'): EncodedValue {
-  if (!(control === 'input' ? /[\r\n]/ : /\r/).test(source.value ?? '')) return source;
+  if (isText(source) && !(control === 'input' ? /[\r\n]/ : /\r/).test(source.value ?? '')) return source;
   const binary = Array.from(bytesOf(source), (byte) => String.fromCharCode(byte)).join('');
   return { value: btoa(binary), valueEncoding: 'base64' };
 }
@@ -75,8 +82,7 @@ export function decodeValue(value: EncodedValue, view: View, bytesMax = EXPANDED
   const { bytes, formats } = content;
   if (view === 'hex') return { ...content, text: undefined };
   if (view === 'msgpack' || view === 'cbor') return { ...content, text: binaryToJson(bytes, view) };
-  const isText = expanded ? startsAsUtf8(bytes) : value.valueEncoding !== 'base64';
-  if (view !== 'auto' || isText)
+  if (view !== 'auto' || (expanded ? startsAsText(bytes) : isText(value)))
     return { ...content, text: new TextDecoder('utf-8', { ignoreBOM: true }).decode(bytes) };
   const detected = detectBinary(bytes);
   return {
@@ -101,8 +107,8 @@ export function renderValue(
 export function previewOf(value: EncodedValue, view: View = 'auto'): { line: string; formats: string[] } {
   if (value.value === null) return { line: 'null', formats: [] };
   const { text, bytes, formats } = decodeValue(value, view, LISTED_EXPANDED_BYTES_MAX);
-  const isText = view !== 'hex' && value.valueEncoding !== 'base64';
-  const line = text ?? (isText ? value.value : hex(bytes.subarray(0, PREVIEW_CHARACTERS)));
+  const line =
+    text ?? (view !== 'hex' && isText(value) ? value.value : hex(bytes.subarray(0, PREVIEW_CHARACTERS)));
   return { line: line.length > PREVIEW_CHARACTERS ? `${line.slice(0, PREVIEW_CHARACTERS)}…` : line, formats };
 }
 
@@ -132,10 +138,9 @@ export function numberAt(value: EncodedValue, field: string, view: View): number
 }
 
 /** Allows an incomplete character at the end, where a value may have been cut. */
-function startsAsUtf8(bytes: Uint8Array): boolean {
+function startsAsText(bytes: Uint8Array): boolean {
   try {
-    new TextDecoder('utf-8', { fatal: true }).decode(bytes, { stream: true });
-    return true;
+    return !CONTROL_CHARACTER.test(new TextDecoder('utf-8', { fatal: true }).decode(bytes, { stream: true }));
   } catch {
     return false;
   }

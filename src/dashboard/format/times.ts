@@ -30,6 +30,11 @@ export function parseAddressTime(text: string, nowMs = Date.now()): number {
   return /^\d+$/.test(text) && Number(text) <= DATE_MS_MAX ? Number(text) : parseTime(text, nowMs);
 }
 
+/** Converts a time of an address for the API, which refuses local times and small numbers. */
+export function toApiTime(text: string): string {
+  return toAddressTime(fromAddressTime(text));
+}
+
 /** The text of a field for a time of an address: an instant in the local zone, and anything else unchanged. */
 export function fromAddressTime(text: string): string {
   if (!/^\d/.test(text)) return text;

@@ -55,7 +55,7 @@ export function MappingTester() {
       <Form submit="Test mapping" onSubmit={resolve}>
         <div class="fields">
           <Select label="Map from" options={KINDS} {...bind('kind')} />
-          <Input label={KINDS[kind]!} required {...bind('name')} />
+          <Input label={KINDS[kind]!} required {...bind('name')} name={kind} />
           {kind === 'topic' && <Input label="Client ID" placeholder="Optional" {...bind('clientId')} />}
           {kind === 'kafkaTopic' && <Input label="Record key" placeholder="None" {...bind('key')} />}
           {kind === 'kafkaTopic' && (

@@ -1,7 +1,8 @@
 // Loads a plot from GET /api/v1/series in consecutive parts, which gives progress and keeps each request short.
 import { ApiError, get } from '../api/client.ts';
+import { parseAddressTime } from '../format/times.ts';
 import { type Query, withQuery } from '../state/route.ts';
-import { parseTime, partsOf, type Range, stepOf } from './range.ts';
+import { partsOf, type Range, stepOf } from './range.ts';
 
 export type Point = Readonly<Record<'timeMs' | 'count' | 'min' | 'max' | 'avg' | 'first' | 'last', number>>;
 
@@ -77,11 +78,11 @@ export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGen
     timeZone = 'UTC';
     return requestRange();
   });
-  const toMs = parseTime(query.to, stored.toMs);
+  const toMs = parseAddressTime(query.to, stored.toMs);
   const fromMs =
     query.from === 'earliest'
       ? Math.min(stored.fromMs, toMs - 1)
-      : parseTime(query.from || '-24h', stored.toMs);
+      : parseAddressTime(query.from || '-24h', stored.toMs);
   if (fromMs >= toMs) throw new Error('The start of the range must be before its end.');
   const stepMs = stepOf({ fromMs, toMs });
   const parts = partsOf({ fromMs, toMs }, stepMs);

@@ -1,13 +1,16 @@
 // The Plots screen. The URL holds the whole query, with one line of `filter` per MQTT filter.
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { formatTime } from '../format/numbers.ts';
+import { fromAddressTime, toAddressTime } from '../format/times.ts';
+import { UNPLOTTED_FILTERS } from '../records/query.ts';
 import { link, setParams, useParams } from '../state/route.ts';
 import { Button, Input, Segmented, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { Card, PageHeader } from '../ui/layout.tsx';
 import { Empty } from '../ui/states.tsx';
+import { TimeInput } from '../ui/time.tsx';
 import type { PlotQuery } from './load.ts';
 import { PlotResults } from './plot-results.tsx';
+import { RecordsLink } from './records-link.tsx';
 
 const RANGES = {
   '': 'Auto',
@@ -20,19 +23,15 @@ const RANGES = {
 };
 
 export function Plots() {
-  const params = useParams<'filter' | 'field' | 'from' | 'to' | 'kafkaTopic'>();
+  const params = useParams();
   const { filter = '', field = '', from = '', to = 'now', kafkaTopic } = params;
   const query: PlotQuery = { filters: filter.split('\n').filter(Boolean), field, from, to, kafkaTopic };
   const [loads, setLoads] = useState(0);
-  const [onlyFilter] = query.filters.length === 1 ? query.filters : [];
+  const ignored = UNPLOTTED_FILTERS.flatMap((name) => (params[name] ? `${name}: ${params[name]}` : []));
   return (
     <>
       <PageHeader title="Plots" note="Plot the readings that the log holds for any MQTT topics.">
-        {kafkaTopic && (
-          <a class="button" href={link('records', { topic: kafkaTopic, mqttFilter: onlyFilter })}>
-            Show records
-          </a>
-        )}
+        <RecordsLink query={query} />
         <Segmented<string>
           label="Range"
           options={RANGES}
@@ -45,6 +44,11 @@ export function Plots() {
       </PageHeader>
       <Card>
         <PlotForm query={query} onSubmit={() => setLoads(loads + 1)} />
+        {ignored.length > 0 && (
+          <div class="notice wrap">
+            Plots do not apply these filters of the records: {ignored.join('; ')}.
+          </div>
+        )}
       </Card>
       {query.filters.length > 0 ? (
         <PlotResults key={JSON.stringify([query, loads])} query={query} />
@@ -63,8 +67,8 @@ function PlotForm({ query, onSubmit }: { query: PlotQuery; onSubmit(): void }) {
   const initial = {
     filters: query.filters.length === 0 ? [''] : query.filters,
     field: query.field,
-    from: readableTime(query.from),
-    to: readableTime(query.to),
+    from: fromAddressTime(query.from),
+    to: fromAddressTime(query.to),
   };
   const [values, bind, setValues] = useFields(initial);
   // Follows zooming, and the browser's back and forward buttons.
@@ -72,11 +76,9 @@ function PlotForm({ query, onSubmit }: { query: PlotQuery; onSubmit(): void }) {
   const { filters, field } = values;
   function submit() {
     const filter = filters.filter(Boolean).join('\n');
-    // An unchanged time keeps its exact value, which a local time lacks when the clocks go back.
-    const time = (name: 'from' | 'to') =>
-      values[name] === initial[name] ? query[name] : values[name].trim();
+    const [from, to] = [values.from, values.to].map(toAddressTime);
     const isSameTopic = filter === query.filters.join('\n');
-    setParams({ filter, field, from: time('from'), to: time('to'), ...(!isSameTopic && { kafkaTopic: '' }) });
+    setParams({ filter, field, from, to, ...(!isSameTopic && { kafkaTopic: '' }) });
     onSubmit();
   }
   return (
@@ -92,15 +94,11 @@ function PlotForm({ query, onSubmit }: { query: PlotQuery; onSubmit(): void }) {
         />
       ))}
       <Input label="Field" placeholder="Any, or a path" {...bind('field')} />
-      <Input label="From" placeholder="-24h or 2026-09-01 14:30" {...bind('from')} />
-      <Input label="To" placeholder="now" {...bind('to')} />
+      <TimeInput label="From" {...bind('from')} />
+      <TimeInput label="To" placeholder="now" {...bind('to')} />
       <Button kind="quiet" onClick={() => setValues({ ...values, filters: [...filters, ''] })}>
         Add topic
       </Button>
     </Form>
   );
-}
-
-function readableTime(time: string): string {
-  return /^\d+$/.test(time) ? formatTime(Number(time)) : time;
 }

@@ -1,4 +1,4 @@
-// Parses a plot's range, and divides it into buckets and requests.
+// Divides a plot's range into buckets and requests.
 
 export interface Range {
   readonly fromMs: number;
@@ -25,21 +25,6 @@ const STEPS_MS = [
 ];
 const PARTS_MAX = 12;
 const PART_MS_MIN = 2 * HOUR;
-const DATE_MS_MAX = 8.64e15;
-
-/** Parses `now`, `-24h`, milliseconds since the epoch, or a date. A date without a zone is local, like the axis. */
-export function parseTime(text: string, nowMs: number): number {
-  if (text === 'now') return nowMs;
-  const [, count, unit] = /^-(\d+(?:\.\d+)?)(ms|[wdhms])$/.exec(text) ?? [];
-  if (unit !== undefined) return Math.max(0, Math.round(nowMs - Number(count) * UNITS_MS[unit]!));
-  if (/^\d+$/.test(text) && Number(text) <= DATE_MS_MAX) return Number(text);
-  const isDate = /^\d{4}-\d\d-\d\d/.test(text);
-  const timeMs = isDate
-    ? Date.parse(text.length === 10 ? `${text}T00:00` : text.replace(' ', 'T'))
-    : Number.NaN;
-  if (timeMs >= 0) return timeMs;
-  throw new Error(`Invalid time "${text}". Use a form such as -24h, 2026-09-01 14:30 or now.`);
-}
 
 export function stepOf({ fromMs, toMs }: Range): number {
   const stepMsMin = (toMs - fromMs) / BUCKETS_MAX;

@@ -1,10 +1,11 @@
 import { useMemo } from 'preact/hooks';
-import { path, send } from '../api/client.ts';
+import { path } from '../api/client.ts';
 import type { LogRecord, Position } from '../api/types.ts';
 import { editableValue } from '../format/payload.ts';
 import { Input, Select, TextArea, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { TopicInput } from '../ui/topic-input.tsx';
+import { deliver } from './deliver.tsx';
 import { type Pair, PairsEditor } from './pairs-editor.tsx';
 
 const ENCODINGS = { utf8: 'Text', base64: 'Base64' };
@@ -14,7 +15,8 @@ function initialFields(record: LogRecord | undefined) {
   const body = record && editableValue(record, 'textarea');
   return {
     topic: record?.topic ?? '',
-    partition: String(record?.partition ?? ''),
+    /** Undefined until it is edited. */
+    partition: undefined as string | undefined,
     key: key?.value ?? '',
     keyEncoding: String(key?.valueEncoding ?? 'utf8'),
     value: body?.value ?? '',
@@ -27,33 +29,50 @@ function initialFields(record: LogRecord | undefined) {
 
 export function KafkaEditor({
   record,
-  onSend,
+  onStored,
 }: {
   record: LogRecord | undefined;
-  onSend(sending: Promise<Position>): unknown;
+  /** Called with undefined when a new attempt starts. */
+  onStored(position: Position | undefined): void;
 }) {
-  const [values, bind] = useFields(useMemo(() => initialFields(record), [record]));
-  const isTombstone = values.valueEncoding === 'null';
-  async function produce(): Promise<Position> {
-    const { topic, partition, key, keyEncoding, value, valueEncoding, headers } = values;
-    const { records } = await send<{ records: [Omit<Position, 'topic'>] }>(
-      'POST',
-      path`topics/${topic}/records`,
-      {
+  const initial = useMemo(() => initialFields(record), [record]);
+  const [values, bind] = useFields(initial);
+  const { topic, key, keyEncoding, value, valueEncoding } = values;
+  const isTombstone = valueEncoding === 'null';
+  // The original's partition and MQTT topic would override another topic or key.
+  const isMoved = topic !== initial.topic || key !== initial.key || keyEncoding !== initial.keyEncoding;
+  const partition = values.partition ?? (isMoved ? '' : String(record?.partition ?? ''));
+  const headers = values.headers.filter(
+    (header) => !(isMoved && header.name === 'mqtt.topic' && initial.headers.includes(header)),
+  );
+  function produce() {
+    onStored(undefined);
+    return deliver<{ records: [Omit<Position, 'topic'>] }>({
+      url: path`topics/${topic}/records`,
+      body: {
         // An empty field means a null key, unless the original key was empty.
         ...(key !== '' || record?.key === '' ? { key, keyEncoding } : {}),
         ...(isTombstone ? {} : { value, valueEncoding }),
         partition: partition ? Number(partition) : undefined,
         headers,
       },
-    );
-    return { topic, ...records[0] };
+      deletion: isTombstone
+        ? `In a compacted topic, a tombstone deletes every record with the key "${key}".`
+        : undefined,
+      onStored: ({ records }) => onStored({ topic, ...records[0] }),
+    });
   }
   return (
-    <Form submit="Produce" onSubmit={() => onSend(produce())}>
+    <Form submit="Produce" onSubmit={produce}>
       <div class="fields">
         <TopicInput {...bind('topic')} />
-        <Input label="Partition" type="number" placeholder="By key" {...bind('partition')} />
+        <Input
+          label="Partition"
+          type="number"
+          placeholder="By key"
+          {...bind('partition')}
+          value={partition}
+        />
       </div>
       <Input label="Key" placeholder="None" {...bind('key')} />
       {!isTombstone && <TextArea label="Value" {...bind('value')} />}
@@ -65,7 +84,7 @@ export function KafkaEditor({
           {...bind('valueEncoding')}
         />
       </div>
-      <PairsEditor noun="Header" {...bind('headers')} />
+      <PairsEditor noun="Header" {...bind('headers')} value={headers} />
     </Form>
   );
 }

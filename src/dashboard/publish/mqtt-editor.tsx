@@ -1,18 +1,21 @@
 import { useMemo } from 'preact/hooks';
-import { send } from '../api/client.ts';
 import type { LogRecord, MqttForm, Position } from '../api/types.ts';
 import { editableValue } from '../format/payload.ts';
+import { formatQuantity, parseQuantity } from '../format/quantities.ts';
 import { Checkbox, Input, Select, TextArea, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
+import { QuantityInput } from '../ui/quantity.tsx';
+import { deliver } from './deliver.tsx';
 import { type Pair, PairsEditor } from './pairs-editor.tsx';
 
 interface Props {
   record: LogRecord | undefined;
   message: MqttForm | undefined;
-  onSend(sending: Promise<Position>): unknown;
+  /** Called with undefined when a new attempt starts. */
+  onStored(position: Position | undefined): void;
 }
 
-export function MqttEditor({ record, message, onSend }: Props) {
+export function MqttEditor({ record, message, onStored }: Props) {
   const payload = useMemo(() => record && editableValue(record, 'textarea'), [record]);
   const [values, bind] = useFields({
     topic: message?.topic ?? '',
@@ -24,20 +27,28 @@ export function MqttEditor({ record, message, onSend }: Props) {
     contentType: message?.contentType ?? '',
     responseTopic: message?.responseTopic ?? '',
     correlationData: message?.correlationData ?? '',
-    expirySeconds: String(message?.expirySeconds ?? ''),
+    expirySeconds:
+      message?.expirySeconds === undefined ? '' : formatQuantity('duration', message.expirySeconds * 1000),
   });
-  const publish = () =>
-    send<Position>('POST', 'mqtt/publish', {
+  function publish() {
+    const body = {
       ...values,
       qos: Number(values.qos),
       contentType: values.contentType || undefined,
       responseTopic: values.responseTopic || undefined,
       correlationData: values.correlationData || undefined,
-      expirySeconds: values.expirySeconds ? Number(values.expirySeconds) : undefined,
+      expirySeconds: values.expirySeconds
+        ? Math.ceil(parseQuantity('duration', values.expirySeconds) / 1000)
+        : undefined,
       payloadFormat: message?.payloadFormat,
-    });
+    };
+    const clears = values.retain && values.payload === '';
+    const deletion = clears ? `An empty payload deletes the retained message of ${values.topic}.` : undefined;
+    onStored(undefined);
+    return deliver<Position>({ url: 'mqtt/publish', body, deletion, onStored });
+  }
   return (
-    <Form submit="Publish" onSubmit={() => onSend(publish())}>
+    <Form submit="Publish" onSubmit={publish}>
       <Input label="Topic" placeholder="plant/7/temp" required {...bind('topic')} />
       <TextArea label="Payload" {...bind('payload')} />
       <div class="fields">
@@ -49,16 +60,13 @@ export function MqttEditor({ record, message, onSend }: Props) {
         />
         <Checkbox label="Retain" {...bind('retain')} />
       </div>
-      {values.retain && values.payload === '' && (
-        <div class="notice warning">An empty payload clears the topic's retained message.</div>
-      )}
       <details>
         <summary>MQTT 5 properties</summary>
         <div class="stack">
           <Input label="Content type" {...bind('contentType')} />
           <Input label="Response topic" {...bind('responseTopic')} />
           <Input label="Correlation data (base64)" {...bind('correlationData')} />
-          <Input label="Expiry (seconds)" type="number" {...bind('expirySeconds')} />
+          <QuantityInput kind="duration" label="Expiry" {...bind('expirySeconds')} />
         </div>
       </details>
       <PairsEditor noun="User property" {...bind('userProperties')} />

@@ -48,19 +48,15 @@ function Resend({ url }: { url: string }) {
 function Composer({ record, message }: { record?: LogRecord; message?: MqttForm | undefined }) {
   const [form, setForm] = useState(record && !record.mqtt ? 'kafka' : 'mqtt');
   const [stored, setStored] = useState<Position>();
-  async function track(sending: Promise<Position>) {
-    setStored(undefined);
-    setStored(await sending);
-  }
   return (
     <Card
       title={record ? 'Resend record' : 'New message'}
       actions={<Segmented label="Send as" options={PROTOCOL_LABELS} value={form} onChange={setForm} />}
     >
       {form === 'kafka' ? (
-        <KafkaEditor record={record} onSend={track} />
+        <KafkaEditor record={record} onStored={setStored} />
       ) : (
-        <MqttEditor record={record} message={message} onSend={track} />
+        <MqttEditor record={record} message={message} onStored={setStored} />
       )}
       {stored && (
         <div class="notice good" role="status">

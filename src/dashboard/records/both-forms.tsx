@@ -1,7 +1,7 @@
 // A record as Kafka consumers and MQTT subscribers receive it, with the mapping rule in between.
 import type { LogRecord, MqttForm, RecordForms, TopicSource } from '../api/types.ts';
 import { formatTime } from '../format/numbers.ts';
-import { keyOf, previewValue } from '../format/payload.ts';
+import { isText, keyOf, previewValue } from '../format/payload.ts';
 import { Badge, Card, Facts } from '../ui/layout.tsx';
 import { Empty } from '../ui/states.tsx';
 
@@ -32,7 +32,7 @@ export function BothForms({ record, forms: { kafka, mqtt } }: { record: LogRecor
           title="Headers"
           rows={kafka.headers.map((header) => [
             header.name,
-            header.valueEncoding === 'utf8' ? header.value : previewValue(header),
+            isText(header) ? header.value : previewValue(header),
           ])}
         />
       </Card>

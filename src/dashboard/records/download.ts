@@ -1,41 +1,73 @@
+// Streams records into a file. Each chunk becomes a Blob, which the browser can move to disk.
 import { CSV_CONTENT_TYPE } from '../../admin/csv.ts';
 import { RECORD_CSV_HEADER, recordCsvRow } from '../../admin/record-csv.ts';
-import { get } from '../api/client.ts';
 import type { LogRecord } from '../api/types.ts';
-import { formatBytes } from '../format/numbers.ts';
+import type { Query } from '../state/route.ts';
 import { saveFile } from '../ui/save-file.ts';
-import { recordId, recordUrl } from './query.ts';
+import { boundsOf, type RecordQuery, recordId } from './query.ts';
+import { readStep } from './scan.ts';
 
-const DOWNLOAD_BYTES_MAX = 256 * 1024 * 1024;
+/** CSV is as `polylog consume --format csv --decode` prints it, and NDJSON as the API accepts it back. */
+const FORMATS = {
+  csv: { type: CSV_CONTENT_TYPE, header: RECORD_CSV_HEADER, row: recordCsvRow },
+  ndjson: {
+    type: 'application/x-ndjson',
+    header: '',
+    row: ({ decodedKey, decodedValue, ...record }: LogRecord) => `${JSON.stringify(record)}\n`,
+  },
+};
 
-/** Saves records in log order, in the format that the API accepts back. */
-export async function downloadNdjson(records: readonly LogRecord[]): Promise<void> {
-  const lines = (await wholeRecords(records, false)).map(
-    ({ decodedKey, decodedValue, ...record }) => `${JSON.stringify(record)}\n`,
-  );
-  saveFile(`${records[0]?.topic}.ndjson`, 'application/x-ndjson', lines);
+export type DownloadFormat = keyof typeof FORMATS;
+
+export interface DownloadProgress {
+  readonly records: number;
+  readonly bytes: number;
+  /** From 0 to 1. Undefined until the first step has ended. */
+  readonly share?: number | undefined;
 }
 
-/** Saves records in log order, as `polylog consume --format csv --decode` prints them. */
-export async function downloadCsv(records: readonly LogRecord[]): Promise<void> {
-  const rows = (await wholeRecords(records, true)).map(recordCsvRow);
-  saveFile(`${records[0]?.topic}.csv`, CSV_CONTENT_TYPE, [RECORD_CSV_HEADER, ...rows]);
+interface DownloadOptions {
+  readonly format: DownloadFormat;
+  /** Restricts the download to these records, which are read again because a list truncates values. */
+  readonly only: readonly LogRecord[] | undefined;
+  readonly signal: AbortSignal;
+  onProgress(progress: DownloadProgress): void;
 }
 
-/** Fetches the truncated records again. */
-async function wholeRecords(records: readonly LogRecord[], isDecoded: boolean): Promise<LogRecord[]> {
-  if (records.reduce((sum, { valueBytes = 0 }) => sum + valueBytes, 0) > DOWNLOAD_BYTES_MAX) {
-    throw new Error(
-      `The records exceed ${formatBytes(DOWNLOAD_BYTES_MAX)}. Select fewer, or use polylog consume.`,
-    );
+/** Saves every match of the query. A download that fails or is aborted saves nothing. */
+export async function download(query: RecordQuery, options: DownloadOptions): Promise<void> {
+  const { format, only, signal, onProgress } = options;
+  const { type, header, row } = FORMATS[format];
+  const ids = only && new Set(only.map(recordId));
+  const ranges = only ? rangesOf(only) : [boundsOf(query)];
+  const parts = [new Blob([header])];
+  const progress = { records: 0, bytes: 0, share: undefined as number | undefined };
+  function append(records: LogRecord[]) {
+    const wanted = ids ? records.filter((record) => ids.has(recordId(record))) : records;
+    const part = new Blob([wanted.map(row).join('')]);
+    parts.push(part);
+    progress.records += wanted.length;
+    progress.bytes += part.size;
+    onProgress({ ...progress });
   }
-  const whole: LogRecord[] = [];
-  for (const record of records.toSorted((a, b) => a.partition - b.partition || a.offset - b.offset)) {
-    const decodedBytes = isDecoded
-      ? (record.decodedValue?.textBytes ?? record.decodedKey?.textBytes)
-      : undefined;
-    const url = `${recordUrl(record.topic, recordId(record))}?valueEncoding=utf8${isDecoded ? '&decode=text' : ''}`;
-    whole.push((record.valueBytes ?? decodedBytes) === undefined ? record : await get<LogRecord>(url));
+  for (const [index, range] of ranges.entries()) {
+    let scanned = 0;
+    let cursor: string | undefined;
+    do {
+      const end = await readStep(query, { ...range, cursor }, signal, append);
+      scanned += end.scannedOffsets;
+      progress.share = (index + scanned / (scanned + end.remainingOffsets || 1)) / ranges.length;
+      cursor = end.next ?? undefined;
+    } while (cursor !== undefined);
   }
-  return whole;
+  saveFile(`${query.topic}.${format}`, type, parts);
+}
+
+function rangesOf(records: readonly LogRecord[]): Query[] {
+  const ranges = new Map<number, { partition: number; from: number; to: number }>();
+  for (const { partition, offset } of records) {
+    const { from = offset, to = 0 } = ranges.get(partition) ?? {};
+    ranges.set(partition, { partition, from: Math.min(from, offset), to: Math.max(to, offset + 1) });
+  }
+  return [...ranges.values()].sort((a, b) => a.partition - b.partition);
 }

@@ -21,7 +21,7 @@ export function LiveResults({ query, valueBytesMax }: { query: RecordQuery; valu
     const abort = new AbortController();
     void tail.follow(abort.signal);
     const timer = setInterval(
-      () => setRendered([tail.received, tail.dropped, tail.isConnected, tail.error].join()),
+      () => setRendered([tail.received, tail.dropped, tail.deleted, tail.isConnected, tail.error].join()),
       RENDER_MS,
     );
     return () => {
@@ -30,11 +30,13 @@ export function LiveResults({ query, valueBytesMax }: { query: RecordQuery; valu
     };
   }, [tail, isPaused]);
   const state = tail.isConnected ? <Badge tone="good">Live</Badge> : <Badge>Connecting</Badge>;
+  const records = tail.records();
   return (
     <>
       {tail.error && <Failure error={tail.error} />}
       <RecordList
-        records={tail.records()}
+        query={{ ...query, seek: 'last', to: '' }}
+        records={records}
         empty={<Empty title="Waiting for records">New records appear here as they arrive.</Empty>}
       >
         <Button onClick={() => setPaused(!isPaused)}>{isPaused ? 'Resume' : 'Pause'}</Button>
@@ -42,6 +44,8 @@ export function LiveResults({ query, valueBytesMax }: { query: RecordQuery; valu
         <span class="muted">
           {formatCount(tail.received)} received
           {tail.dropped > 0 && `, ${formatCount(tail.dropped)} skipped by the rate limit`}
+          {tail.deleted > 0 && `, ${formatCount(tail.deleted)} deleted before they were read`}
+          {tail.received > records.length && `; the latest ${formatCount(records.length)} are listed`}
         </span>
       </RecordList>
     </>

@@ -1,7 +1,7 @@
 // Chooses the field to plot and divides records into series.
 import { readingNumber } from '../../../protocols/records/reading-number.ts';
 import type { LogRecord } from '../api/types.ts';
-import { formatPath, jsonOf, previewValue, type View } from '../format/payload.ts';
+import { formatPath, isText, jsonOf, previewValue, type View } from '../format/payload.ts';
 
 export const LINES_MAX = 10;
 const SEARCHED_RECORDS = 50;
@@ -65,5 +65,6 @@ export function lineKeys(points: readonly Point[]): (string | null)[] {
 export function keyText({ key, keyEncoding, decodedKey }: LogRecord): string | null {
   if (key === null) return null;
   if (decodedKey?.text !== undefined) return decodedKey.text;
-  return keyEncoding === 'base64' ? previewValue({ value: key, valueEncoding: keyEncoding }, 'hex') : key;
+  const encoded = { value: key, valueEncoding: keyEncoding };
+  return isText(encoded) ? key : previewValue(encoded, 'hex');
 }

@@ -1,12 +1,15 @@
 import { useLayoutEffect, useState } from 'preact/hooks';
+import { request } from '../api/client.ts';
+import { fromAddressTime, toAddressTime } from '../format/times.ts';
 import { setParams } from '../state/route.ts';
 import { Input, Select, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
+import { TimeInput } from '../ui/time.tsx';
 import { TopicInput } from '../ui/topic-input.tsx';
-import { AT_DEFAULTS, FILTERS, type RecordQuery } from './query.ts';
+import { AT_DEFAULTS, FILTERS, queryUrl, type RecordQuery } from './query.ts';
+import { parseCount } from './scan.ts';
 
 const SEEKS = { last: 'Last N', offset: 'From offset', time: 'From time' };
-const AT_LABELS: Readonly<Record<string, string>> = { last: 'Count', offset: 'Offset', time: 'Time' };
 
 export function QueryForm({
   query,
@@ -17,13 +20,16 @@ export function QueryForm({
   isLive: boolean;
   onSearch(): void;
 }) {
-  const [values, bind, setValues] = useFields(query);
+  const [values, bind, setValues] = useFields(convertTimes(query, fromAddressTime));
   const [isUnfolded, setUnfolded] = useState(false);
   const isOpen = isUnfolded || query.topic === '';
   // Follows the browser's back and forward buttons.
-  useLayoutEffect(() => setValues(query), [JSON.stringify(query)]);
-  function search() {
-    setParams({ ...values, search: '' });
+  useLayoutEffect(() => setValues(convertTimes(query, fromAddressTime)), [JSON.stringify(query)]);
+  async function search() {
+    const entered = isLive ? { ...values, at: query.at, to: query.to } : convertTimes(values, toAddressTime);
+    // An empty read has the hub check the fields, so that an error appears beside its field.
+    await (await request(queryUrl(entered, 'records', { from: 'end' }))).text();
+    setParams({ ...entered, search: '' });
     setUnfolded(false);
     onSearch();
   }
@@ -44,13 +50,18 @@ export function QueryForm({
                 value={values.seek}
                 onChange={(seek) => setValues({ ...values, seek, at: '' })}
               />
-              <Input
-                label={AT_LABELS[values.seek] ?? 'Offset'}
-                placeholder={
-                  values.seek === 'time' ? '-1h or 2026-09-01T12:00:00Z' : AT_DEFAULTS[values.seek]
-                }
-                {...bind('at')}
-              />
+              {values.seek === 'time' ? (
+                <TimeInput label="Time" placeholder="-1h or 2026-09-01 14:30" {...bind('at')} />
+              ) : (
+                <Input
+                  label={values.seek === 'last' ? 'Count' : 'Offset'}
+                  type="number"
+                  placeholder={AT_DEFAULTS[values.seek]}
+                  check={(text) => values.seek === 'last' && parseCount(text)}
+                  {...bind('at')}
+                />
+              )}
+              <TimeInput label="Until" placeholder="The end" {...bind('to')} />
             </>
           )}
           <Input label="Key" placeholder="Exact key" {...bind('key')} />
@@ -62,4 +73,8 @@ export function QueryForm({
       </Form>
     </>
   );
+}
+
+function convertTimes(query: RecordQuery, convert: (time: string) => string): RecordQuery {
+  return { ...query, at: query.seek === 'time' ? convert(query.at) : query.at, to: convert(query.to) };
 }

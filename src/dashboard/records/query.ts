@@ -1,6 +1,7 @@
 // Translates the screen's URL parameters into API requests.
 import { path } from '../api/client.ts';
 import type { Position } from '../api/types.ts';
+import { toApiTime } from '../format/times.ts';
 import { link, type Query, useParams, withQuery } from '../state/route.ts';
 
 export const QUERY_DEFAULTS = {
@@ -8,6 +9,8 @@ export const QUERY_DEFAULTS = {
   partition: '',
   seek: 'last',
   at: '',
+  /** The exclusive end time. */
+  to: '',
   key: '',
   header: '',
   contains: '',
@@ -16,6 +19,9 @@ export const QUERY_DEFAULTS = {
 };
 
 export const FILTERS = ['key', 'header', 'contains', 'mqttFilter', 'where'] as const;
+
+/** Plots cannot apply these, but keeps them in its address for the way back. */
+export const UNPLOTTED_FILTERS = ['partition', 'key', 'header', 'contains', 'where'] as const;
 
 export type RecordQuery = typeof QUERY_DEFAULTS;
 
@@ -30,6 +36,27 @@ export function useRecordQuery(): RecordQuery {
 
 export function hasFilter(query: RecordQuery): boolean {
   return FILTERS.some((name) => query[name]);
+}
+
+/** The API's `from` and `to`. The range of "Last N" starts with the log. */
+export function boundsOf({ seek, at, to }: RecordQuery): {
+  from: string | undefined;
+  to: string | undefined;
+} {
+  const start = at || AT_DEFAULTS[seek];
+  const from = seek === 'time' ? toApiTime(start!) : start;
+  return { from: seek === 'last' ? undefined : from, to: toApiTime(to) || undefined };
+}
+
+export function plotLink(query: RecordQuery): string {
+  const { topic, mqttFilter, seek, at, to } = query;
+  return link('plots', {
+    filter: mqttFilter || '#',
+    kafkaTopic: topic,
+    from: seek === 'time' ? at || AT_DEFAULTS[seek] : undefined,
+    to: to || undefined,
+    ...Object.fromEntries(UNPLOTTED_FILTERS.map((name) => [name, query[name] || undefined])),
+  });
 }
 
 export function queryUrl(query: RecordQuery, route: 'records' | 'tail', extra: Query): string {

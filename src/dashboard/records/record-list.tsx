@@ -1,26 +1,28 @@
 import type { ComponentChildren } from 'preact';
 import { useMemo } from 'preact/hooks';
 import type { LogRecord } from '../api/types.ts';
-import { formatBytes, formatTime, shorten } from '../format/numbers.ts';
+import { formatBytes, shorten } from '../format/numbers.ts';
 import { parseView, previewOf, VIEWS, type View } from '../format/payload.ts';
 import { linkWith, setParams, useParams } from '../state/route.ts';
 import { Checkbox, Segmented } from '../ui/controls.tsx';
-import { Form } from '../ui/form.tsx';
 import { Badge, Card, ProtocolBadge } from '../ui/layout.tsx';
 import { Table } from '../ui/table.tsx';
-import { downloadCsv, downloadNdjson } from './download.ts';
+import { Time } from '../ui/time.tsx';
+import { Downloads } from './downloads.tsx';
 import { keyText } from './measurements.ts';
-import { recordId } from './query.ts';
+import { type RecordQuery, recordId } from './query.ts';
 import { RecordPlot } from './record-plot.tsx';
 
 const KEY_CHARACTERS = 160;
 
 /** @param children the status of the search or tail */
 export function RecordList({
+  query,
   records,
   empty,
   children,
 }: {
+  query: RecordQuery;
   records: readonly LogRecord[];
   empty: ComponentChildren;
   children: ComponentChildren;
@@ -43,17 +45,13 @@ export function RecordList({
             value={view}
             onChange={(value) => setParams({ view: value })}
           />
-          {records.length > 0 && (
-            <>
-              <Form inline kind="quiet" submit="Download CSV" onSubmit={() => downloadCsv(records)} />
-              <Form inline kind="quiet" submit="Download NDJSON" onSubmit={() => downloadNdjson(records)} />
-            </>
-          )}
         </div>
       </header>
+      <Downloads query={query} listed={records} />
       {params.plot && <RecordPlot records={records} view={view} />}
-      <Table
+      <Table<LogRecord>
         rows={records}
+        keyOf={recordId}
         empty={empty}
         columns={[
           {
@@ -68,7 +66,7 @@ export function RecordList({
           {
             title: 'Time',
             class: 'optional muted',
-            cell: ({ timestampMs }) => formatTime(timestampMs, 'ms'),
+            cell: ({ timestampMs }) => <Time ms={timestampMs} precision="ms" />,
           },
           {
             title: 'Form',

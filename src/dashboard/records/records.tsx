@@ -5,12 +5,12 @@ import { TopicList } from '../topics/topic-list.tsx';
 import { Segmented } from '../ui/controls.tsx';
 import { Card, PageHeader } from '../ui/layout.tsx';
 import { LiveResults } from './live-results.tsx';
-import { useRecordQuery } from './query.ts';
+import { plotLink, useRecordQuery } from './query.ts';
 import { QueryForm } from './query-form.tsx';
 import { RecordDetail } from './record-detail.tsx';
 import { ScanResults } from './scan-results.tsx';
 
-/** Lists hold only the start of each value. A plot needs whole values, so it gets more. */
+/** Lists hold only the start of each value. A plot needs more, and so does a tail, which cannot read again. */
 const LISTED_BYTES = 1024;
 const PLOTTED_BYTES = 16 * 1024;
 
@@ -30,7 +30,7 @@ export function Records() {
           </a>
         )}
         {topic && (
-          <a class="button" href={link('plots', { filter: query.mqttFilter || '#', kafkaTopic: topic })}>
+          <a class="button" href={plotLink(query)}>
             Plot history
           </a>
         )}
@@ -48,7 +48,7 @@ export function Records() {
         <Results
           key={JSON.stringify([query, searches])}
           query={query}
-          valueBytesMax={plot ? PLOTTED_BYTES : LISTED_BYTES}
+          valueBytesMax={plot || live ? PLOTTED_BYTES : LISTED_BYTES}
         />
       )}
       {!topic && <TopicList title="Choose a topic" />}

@@ -3,6 +3,7 @@ import { reloadAll, revision } from '../api/client.ts';
 import { formatCount, plural } from '../format/numbers.ts';
 import { useStore } from '../state/store.ts';
 import { Button } from '../ui/controls.tsx';
+import { toSentence } from '../ui/errors.ts';
 import { Pager, usePaging } from '../ui/paged-table.tsx';
 import { Empty, Failure, Loading } from '../ui/states.tsx';
 import { hasFilter, type RecordQuery } from './query.ts';
@@ -33,7 +34,7 @@ function useScan(query: RecordQuery, cursor: string | undefined, valueBytesMax: 
 
 export function ScanResults({ query, valueBytesMax }: { query: RecordQuery; valueBytesMax: number }) {
   const paging = usePaging(query.topic);
-  const { records, scannedOffsets, remainingOffsets, next, outcome, stop } = useScan(
+  const { records, scannedOffsets, remainingOffsets, next, warning, outcome, stop } = useScan(
     query,
     paging.cursors.at(-1),
     valueBytesMax,
@@ -48,9 +49,13 @@ export function ScanResults({ query, valueBytesMax }: { query: RecordQuery; valu
   return (
     <>
       {outcome instanceof Error && <Failure error={outcome} onRetry={reloadAll} />}
+      {warning && <div class="notice">{toSentence(warning)}</div>}
       {(records.length > 0 || !(outcome instanceof Error)) && (
-        <RecordList records={records} empty={isRunning ? <Loading /> : empty}>
-          <strong>{plural(records.length, 'record')}</strong>
+        <RecordList query={query} records={records} empty={isRunning ? <Loading /> : empty}>
+          <strong>
+            {plural(records.length, 'record')}
+            {(next || paging.cursors.length > 0) && !isRunning && ' on this page'}
+          </strong>
           <span class="muted" role="status">
             {outcome === 'stopped' ? 'Stopped after' : 'Scanned'} {formatCount(scannedOffsets)} of{' '}
             {plural(total, 'offset')}

@@ -1,8 +1,9 @@
 // Reads records in steps of bounded size, so that a long search reports progress and can be stopped.
-import { request, splitBody } from '../api/client.ts';
+import { get, path, request, splitBody } from '../api/client.ts';
 import type { LogRecord } from '../api/types.ts';
-import type { Query } from '../state/route.ts';
-import { AT_DEFAULTS, queryUrl, type RecordQuery } from './query.ts';
+import { formatCount } from '../format/numbers.ts';
+import { type Query, withQuery } from '../state/route.ts';
+import { AT_DEFAULTS, boundsOf, queryUrl, type RecordQuery } from './query.ts';
 
 const PAGE_RECORDS = 200;
 const LAST_RECORDS_MAX = 10_000;
@@ -10,12 +11,15 @@ const STEP_BYTES = 16 * 1024 * 1024;
 /** The hub truncates values, but not keys and headers. */
 const METADATA_CHARACTERS_MAX = 64 * 1024 * 1024;
 const WIDENING_FACTOR = 10;
+const DATE_MS_MAX = Date.UTC(9999, 0);
 
 export interface Scan {
   records: LogRecord[];
   scannedOffsets: number;
   remainingOffsets: number;
   next: string | null;
+  /** Set if the range begins before the log. */
+  warning?: string | undefined;
 }
 
 export const EMPTY_SCAN: Scan = { records: [], scannedOffsets: 0, remainingOffsets: 0, next: null };
@@ -24,50 +28,82 @@ interface End extends Omit<Scan, 'records'> {
   error?: { message: string };
 }
 
-/** Makes one request and passes each record to `onRecord`. */
-async function readStep(
-  url: string,
+/** Makes one request, and passes the records of each network chunk to `onRecords`. */
+export async function readStep(
+  query: RecordQuery,
+  extra: Query,
   signal: AbortSignal,
-  onRecord: (record: LogRecord) => void,
+  onRecords: (records: LogRecord[]) => void,
 ): Promise<End> {
+  const url = queryUrl(query, 'records', { ...extra, scanBytes: STEP_BYTES });
   let end: End | undefined;
   for await (const lines of splitBody(await request(url, { signal }), '\n')) {
+    const records: LogRecord[] = [];
     for (const line of lines) {
       const parsed: LogRecord | { end: End } = JSON.parse(line);
       if ('end' in parsed) end = parsed.end;
-      else onRecord(parsed);
+      else records.push(parsed);
     }
+    onRecords(records);
   }
   if (end === undefined || end.error) throw new Error(end?.error?.message ?? 'The response was truncated.');
   return end;
 }
 
-/** Yields the result so far after each step. */
-export function scanRecords(query: RecordQuery, extra: Query, signal: AbortSignal): AsyncGenerator<Scan> {
-  const at = query.at || AT_DEFAULTS[query.seek];
-  if (query.seek === 'last') return scanLast(query, extra, Number(at), signal);
-  const from = query.seek === 'time' ? `@${at}` : at;
-  return scanRange(query, { ...extra, from }, { keep: 'first', count: PAGE_RECORDS }, signal);
+export function parseCount(text: string): number {
+  const count = Number(text);
+  if (Number.isInteger(count) && count >= 1 && count <= LAST_RECORDS_MAX) return count;
+  throw new Error(`Count must be a whole number from 1 to ${formatCount(LAST_RECORDS_MAX)}.`);
 }
 
-/** The log is read forwards, so the search widens its window until it has `count` matches or covers the log. */
+/** Yields the result so far after each step. */
+export function scanRecords(query: RecordQuery, extra: Query, signal: AbortSignal): AsyncGenerator<Scan> {
+  const range = { ...extra, ...boundsOf(query) };
+  return query.seek === 'last'
+    ? scanLast(query, range, parseCount(query.at || AT_DEFAULTS['last']!), signal)
+    : scanRange(query, range, { keep: 'first', count: PAGE_RECORDS }, signal);
+}
+
+interface PartitionOffsets {
+  partition: number;
+  logStart: number;
+  lastStable: number;
+  at: [oldestMatch: { offset: number }, end: { offset: number }];
+}
+
+/**
+ * The log is read forwards, so the search widens a window of offsets. A busy partition's window covers less time than a
+ * quiet one's, so `count` matches are not enough: each window must hold that many, or reach back to the oldest of them.
+ */
 async function* scanLast(
   query: RecordQuery,
   extra: Query,
   count: number,
   signal: AbortSignal,
 ): AsyncGenerator<Scan> {
-  if (!Number.isInteger(count) || count < 1 || count > LAST_RECORDS_MAX) {
-    throw new Error(`Invalid count "${query.at}". Use a number from 1 to ${LAST_RECORDS_MAX}.`);
-  }
-  for (let window = count, previousOffsets = -1; ; window *= WIDENING_FACTOR) {
+  for (let window = count; ; window *= WIDENING_FACTOR) {
+    const matches = new Map<number, number>();
+    const onRecord = ({ partition }: LogRecord) => matches.set(partition, (matches.get(partition) ?? 0) + 1);
+    const range = { ...extra, from: -window, countFrom: 'to' };
     let scan = EMPTY_SCAN;
-    for await (scan of scanRange(query, { ...extra, from: -window }, { keep: 'last', count }, signal)) {
+    for await (scan of scanRange(query, range, { keep: 'last', count, onRecord }, signal)) {
       yield { ...scan, records: scan.records.toReversed(), next: null };
     }
-    const coversLog = scan.scannedOffsets < window || scan.scannedOffsets === previousOffsets;
-    if (scan.records.length === count || coversLog) return;
-    previousOffsets = scan.scannedOffsets;
+    const oldestMs = Math.min(DATE_MS_MAX, ...scan.records.map(({ timestampMs }) => timestampMs));
+    const oldest =
+      scan.records.length < count || oldestMs < 0 ? 'earliest' : new Date(oldestMs).toISOString();
+    const { partitions } = await get<{ partitions: PartitionOffsets[] }>(
+      withQuery(path`topics/${query.topic}/offsets`, {
+        at: `${oldest},${extra['to'] ?? 'latest'}`,
+        partition: query.partition || undefined,
+      }),
+      signal,
+    );
+    const offsets = partitions.reduce((sum, { logStart, lastStable }) => sum + lastStable - logStart, 0);
+    const isSettled = ({ partition, lastStable, at: [oldestMatch, end] }: PartitionOffsets) =>
+      (matches.get(partition) ?? 0) >= count ||
+      Math.min(end.offset, lastStable) - window <= oldestMatch.offset;
+    if (scan.scannedOffsets >= offsets || partitions.every(isSettled)) return;
   }
 }
 
@@ -83,24 +119,28 @@ function metadataCharacters(records: readonly LogRecord[]): number {
 async function* scanRange(
   query: RecordQuery,
   extra: Query,
-  { keep, count }: { keep: 'first' | 'last'; count: number },
+  { keep, count, onRecord }: { keep: 'first' | 'last'; count: number; onRecord?(record: LogRecord): void },
   signal: AbortSignal,
 ): AsyncGenerator<Scan> {
   let records: LogRecord[] = [];
   let scannedOffsets = 0;
+  let warning: string | undefined;
   for (let cursor = extra['cursor']; ; ) {
     const limit = keep === 'first' ? count - records.length : undefined;
-    const url = queryUrl(query, 'records', { ...extra, cursor, limit, scanBytes: STEP_BYTES });
-    const end = await readStep(url, signal, (record) => {
-      if (records.push(record) > 2 * count) records = records.slice(-count);
+    const end = await readStep(query, { ...extra, cursor, limit }, signal, (chunk) => {
+      for (const record of chunk) {
+        onRecord?.(record);
+        if (records.push(record) > 2 * count) records = records.slice(-count);
+      }
     });
+    warning ??= end.warning;
     scannedOffsets += end.scannedOffsets;
     records = records.slice(-count);
     if (metadataCharacters(records) > METADATA_CHARACTERS_MAX)
       throw new Error(
         'The keys and headers are too large to list. Use Last N with a lower count, or a filter.',
       );
-    yield { ...end, records: [...records], scannedOffsets };
+    yield { ...end, records: [...records], scannedOffsets, warning };
     if (end.next === null || (keep === 'first' && records.length === count)) return;
     cursor = end.next;
   }

@@ -9,6 +9,7 @@ import { Table } from '../ui/table.tsx';
 import { TextBlock } from '../ui/text-block.tsx';
 import { Differences } from './differences.tsx';
 import { type RegisteredVersion, schemaText, TYPE_NAMES, topicOf, versionUrl } from './registry.ts';
+import { ValidatedTopics } from './validated-topics.tsx';
 
 export function SubjectDetail({ subject }: { subject: string }) {
   const versions = useApi<number[]>(path`/subjects/${subject}/versions`);
@@ -23,6 +24,7 @@ export function SubjectDetail({ subject }: { subject: string }) {
         )}
       </PageHeader>
       <Loaded resource={versions}>{(data) => <Version subject={subject} versions={data} />}</Loaded>
+      <ValidatedTopics subject={subject} />
     </>
   );
 }

@@ -2,14 +2,16 @@ import { useState } from 'preact/hooks';
 import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import type { Topic } from '../api/types.ts';
-import { formatBytes, formatCount } from '../format/numbers.ts';
+import { formatBytes, formatCount, plural } from '../format/numbers.ts';
+import { fromAddressTime, toAddressTime } from '../format/times.ts';
 import { link, setParams, useParams, withQuery } from '../state/route.ts';
 import { Input } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
-import { Form } from '../ui/form.tsx';
+import { Confirmation, Form } from '../ui/form.tsx';
 import { Card } from '../ui/layout.tsx';
 import { Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
+import { TimeInput } from '../ui/time.tsx';
 
 interface Offsets {
   partition: number;
@@ -24,7 +26,7 @@ interface Offsets {
 
 export function Partitions({ topic, isEditable }: { topic: Topic; isEditable: boolean }) {
   const { time } = useParams<'time'>();
-  const [draft, setDraft] = useState(time ?? '');
+  const [draft, setDraft] = useState(fromAddressTime(time ?? ''));
   const offsets = useApi<{ partitions: Offsets[] }>(
     withQuery(path`topics/${topic.topic}/offsets`, { at: time }),
   );
@@ -37,13 +39,8 @@ export function Partitions({ topic, isEditable }: { topic: Topic; isEditable: bo
         )
       }
     >
-      <Form inline submit="Look up" onSubmit={() => setParams({ time: draft })}>
-        <Input
-          label="Offset by time"
-          placeholder="-1h or 2026-09-01T12:00:00Z"
-          value={draft}
-          onChange={setDraft}
-        />
+      <Form inline submit="Look up" onSubmit={() => setParams({ time: toAddressTime(draft) })}>
+        <TimeInput label="Offset by time" value={draft} onChange={setDraft} />
       </Form>
       <Loaded resource={offsets}>
         {({ partitions }) => <Table rows={partitions} columns={columns(topic.topic, time)} />}
@@ -54,7 +51,7 @@ export function Partitions({ topic, isEditable }: { topic: Topic; isEditable: bo
 
 function columns(topic: string, time: string | undefined): Column<Offsets>[] {
   const atTime: Column<Offsets> = {
-    title: `At ${time}`,
+    title: `At ${fromAddressTime(time ?? '')}`,
     class: 'number',
     cell: ({ partition, at: [{ offset, reason }] }) =>
       reason === 'end' ? (
@@ -84,14 +81,26 @@ function columns(topic: string, time: string | undefined): Column<Offsets>[] {
 
 function AddPartitions({ topic, partitions, close }: Topic & { close(): void }) {
   const [count, setCount] = useState(String(partitions + 1));
+  const check = (text: string) => {
+    if (Number(text) <= partitions) throw new Error(`The new total must be more than ${partitions}.`);
+  };
+  const ask = () =>
+    new Confirmation({
+      label: `Add ${plural(Number(count) - partitions, 'partition')}`,
+      effect: <p>Existing keys may then map to different partitions. The count cannot be reduced later.</p>,
+      run: () => send('POST', path`topics/${topic}/partitions`, { count: Number(count) }).then(close),
+    });
   return (
-    <Form
-      submit="Add"
-      onCancel={close}
-      onSubmit={() => send('POST', path`topics/${topic}/partitions`, { count: Number(count) }).then(close)}
-    >
-      <p>Existing keys may then map to different partitions. The count cannot be reduced later.</p>
-      <Input label="New total" type="number" required value={count} onChange={setCount} />
+    <Form submit="Add" onCancel={close} onSubmit={ask}>
+      <Input
+        label="New total"
+        name="count"
+        type="number"
+        required
+        check={check}
+        value={count}
+        onChange={setCount}
+      />
     </Form>
   );
 }

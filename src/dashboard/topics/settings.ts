@@ -1,5 +1,6 @@
 // Orders a topic's configs and formats their values.
 import { formatBytes, formatCount, plural } from '../format/numbers.ts';
+import { formatQuantity, parseQuantity, type QuantityKind } from '../format/quantities.ts';
 
 export interface ConfigEntry {
   name: string;
@@ -8,6 +9,8 @@ export interface ConfigEntry {
   default: string;
   hasEffect: boolean;
 }
+
+export const UNLIMITED = 'unlimited';
 
 const LEADING = ['cleanup.policy', 'retention.ms', 'retention.bytes'];
 const COMPACTION = /compaction|cleanable|^delete\.retention/;
@@ -27,11 +30,34 @@ export function divideSettings(entries: readonly ConfigEntry[]) {
   return { active: sorted.filter(isActive), inactive: sorted.filter((entry) => !isActive(entry)) };
 }
 
+export function kindOf(name: string): QuantityKind | undefined {
+  if (name.endsWith('.ms')) return 'duration';
+  return name.endsWith('.bytes') ? 'size' : undefined;
+}
+
+/** Undefined for a value that means "no limit". */
+export function limitOf(value: string): number | undefined {
+  return /^\d{1,15}$/.test(value) ? Number(value) : undefined;
+}
+
+export function toFieldText(name: string, value: string): string {
+  const [kind, limit] = [kindOf(name), limitOf(value)];
+  if (kind === undefined) return value;
+  return limit === undefined ? UNLIMITED : formatQuantity(kind, limit);
+}
+
+export function toConfigValue(name: string, text: string): string {
+  const kind = kindOf(name);
+  if (kind === undefined) return text;
+  if (text.trim() !== UNLIMITED) return String(parseQuantity(kind, text));
+  return name.includes('retention.') && !name.startsWith('delete.') ? '-1' : LONG_MAX;
+}
+
 export function formatSetting(name: string, value: string): string {
   const isTime = name.endsWith('.ms');
   if (!(isTime || name.endsWith('.bytes')) || !/^-?\d+$/.test(value)) return value;
   const number = Number(value);
-  if (value === LONG_MAX || (number < 0 && name.startsWith('retention.'))) return 'unlimited';
+  if (value === LONG_MAX || (number < 0 && name.startsWith('retention.'))) return UNLIMITED;
   if (number < 0) return value;
   if (!isTime) return number < 1024 || isRound(number) ? formatBytes(number) : `about ${formatBytes(number)}`;
   const unit = number === 0 ? undefined : TIME_UNITS.find(([, ms]) => number % ms === 0);

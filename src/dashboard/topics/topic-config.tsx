@@ -1,10 +1,19 @@
 import { send } from '../api/client.ts';
-import { Checkbox, Input, useFields } from '../ui/controls.tsx';
+import { Checkbox, useFields } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
-import { Form } from '../ui/form.tsx';
+import { Confirmation, Form } from '../ui/form.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Table } from '../ui/table.tsx';
-import { type ConfigEntry, divideSettings, formatSetting } from './settings.ts';
+import { describeDeletion } from './deletion.tsx';
+import { SettingInput } from './setting-input.tsx';
+import {
+  type ConfigEntry,
+  divideSettings,
+  formatSetting,
+  kindOf,
+  toConfigValue,
+  toFieldText,
+} from './settings.ts';
 
 export function TopicConfig({
   url,
@@ -57,23 +66,27 @@ export function TopicConfig({
 }
 
 function EditConfig({ url, entry, close }: { url: string; entry: ConfigEntry; close(): void }) {
-  const [{ value, restores }, bind] = useFields({ value: entry.value, restores: false });
-  const readable = formatSetting(entry.name, value);
+  const { name } = entry;
+  const initial = toFieldText(name, entry.value);
+  const [{ config: text, restores }, bind] = useFields({ config: initial, restores: false });
+  async function save() {
+    // An unchanged value is kept exactly, because several values read as "unlimited".
+    const value = restores ? null : text === initial ? entry.value : toConfigValue(name, text);
+    const run = () => send('PATCH', url, { config: { [name]: value } }).then(close);
+    const effect = await describeDeletion(url, name, value ?? entry.default);
+    return effect ? new Confirmation({ label: 'Save and delete', effect, run }) : run();
+  }
   return (
-    <Form
-      submit="Save"
-      onCancel={close}
-      onSubmit={() => send('PATCH', url, { config: { [entry.name]: restores ? null : value } }).then(close)}
-    >
-      {!restores && <Input label="Value" {...bind('value')} />}
-      {!restores && readable !== value && <small>{readable}</small>}
-      <Checkbox
-        label={`Restore the default (${formatSetting(entry.name, entry.default)})`}
-        {...bind('restores')}
-      />
-      {/^(retention|cleanup)\./.test(entry.name) && (
-        <div class="notice warning">Changing this setting can delete existing records.</div>
+    <Form submit="Save" onCancel={close} onSubmit={save}>
+      {!restores && (
+        <SettingInput
+          setting={name}
+          label="Value"
+          required={kindOf(name) !== undefined}
+          {...bind('config')}
+        />
       )}
+      <Checkbox label={`Restore the default (${formatSetting(name, entry.default)})`} {...bind('restores')} />
     </Form>
   );
 }

@@ -2,7 +2,7 @@ import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import type { Topic } from '../api/types.ts';
 import { ConsumerOrder, ConsumerTable } from '../consumers/consumer-table.tsx';
-import { formatBytes, formatCount, formatUncompressed } from '../format/numbers.ts';
+import { formatBytes, formatCount, formatUncompressed, plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Confirm } from '../ui/dialog.tsx';
 import { Card, PageHeader, Stat } from '../ui/layout.tsx';
@@ -11,9 +11,6 @@ import { Partitions } from './partitions.tsx';
 import type { ConfigEntry } from './settings.ts';
 import { TopicConfig } from './topic-config.tsx';
 import { Validation } from './validation.tsx';
-
-const isValidationOn = ({ name, value }: ConfigEntry) =>
-  name === 'polylog.schema.validation' && value.toLowerCase() === 'true';
 
 export function TopicDetail({ topic }: { topic: string }) {
   const url = path`topics/${topic}`;
@@ -27,7 +24,8 @@ export function TopicDetail({ topic }: { topic: string }) {
             label="Delete topic"
             onConfirm={() => send('DELETE', url).then(() => navigate(link('topics')))}
           >
-            Delete <b>{topic}</b> and all its records? This cannot be undone.
+            Delete <b>{topic}</b> and its <b>{plural(resource.data!.records, 'record')}</b> (
+            {formatBytes(resource.data!.bytes)})? This cannot be undone.
           </Confirm>
         )}
         {resource.data?.internal === false && (
@@ -59,8 +57,8 @@ export function TopicDetail({ topic }: { topic: string }) {
               <Stat label="Partition count" value={formatCount(data.partitions)} />
               <Stat label="Cleanup policy" value={data.cleanupPolicy} />
             </div>
-            {data.config.some(isValidationOn) && <Validation topic={topic} />}
             <Partitions topic={data} isEditable={isEditable} />
+            {!data.internal && <Validation topic={topic} config={data.config} isEditable={isEditable} />}
             <Card title="Readers" actions={<ConsumerOrder />}>
               <ConsumerTable query={{ topic }} />
             </Card>

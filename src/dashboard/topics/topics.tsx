@@ -4,15 +4,10 @@ import { Input, Select, useFields } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
 import { Form } from '../ui/form.tsx';
 import { PageHeader } from '../ui/layout.tsx';
+import { POLICIES, SettingInput } from './setting-input.tsx';
+import { toConfigValue } from './settings.ts';
 import { TopicDetail } from './topic-detail.tsx';
 import { TopicList } from './topic-list.tsx';
-
-const POLICIES = {
-  '': 'Default',
-  delete: 'Delete',
-  compact: 'Compact',
-  'compact,delete': 'Compact and delete',
-};
 
 export function Topics() {
   const { topic } = useParams<'topic'>();
@@ -30,14 +25,17 @@ export function Topics() {
 }
 
 function CreateTopic({ close }: { close(): void }) {
-  const [{ topic, partitions, policy, retentionMs }, bind] = useFields({
+  const [{ topic, partitions, policy, retention }, bind] = useFields({
     topic: '',
     partitions: '',
     policy: '',
-    retentionMs: '',
+    retention: '',
   });
   async function create() {
-    const config = { 'cleanup.policy': policy || undefined, 'retention.ms': retentionMs || undefined };
+    const config = {
+      'cleanup.policy': policy || undefined,
+      'retention.ms': retention ? toConfigValue('retention.ms', retention) : undefined,
+    };
     await send('POST', 'topics', { topic, partitions: partitions ? Number(partitions) : undefined, config });
     navigate(link('topics', { topic }));
   }
@@ -46,9 +44,9 @@ function CreateTopic({ close }: { close(): void }) {
       <Input label="Name" required {...bind('topic')} />
       <div class="fields">
         <Input label="Partitions" type="number" placeholder="Default" {...bind('partitions')} />
-        <Select label="Cleanup policy" options={POLICIES} {...bind('policy')} />
-        <Input label="Retention (ms)" type="number" placeholder="Default" {...bind('retentionMs')} />
+        <Select label="Cleanup policy" options={{ '': 'Default', ...POLICIES }} {...bind('policy')} />
       </div>
+      <SettingInput setting="retention.ms" label="Retention" placeholder="Default" {...bind('retention')} />
     </Form>
   );
 }

@@ -1,9 +1,13 @@
 import { useApi } from '../api/hooks.ts';
 import { formatCount, formatTime } from '../format/numbers.ts';
-import { link } from '../state/route.ts';
+import { link, withQuery } from '../state/route.ts';
 import { Badge, Card } from '../ui/layout.tsx';
+import { Loaded } from '../ui/states.tsx';
+import type { ConfigEntry } from './settings.ts';
+import { ValidationSwitch } from './validation-switch.tsx';
 
-interface Status {
+export interface ValidationStatus {
+  topic: string;
   subject: string;
   strategy?: string;
   bindings?: { mqtt: string; subject: string; message?: string }[];
@@ -24,15 +28,42 @@ interface Status {
   lastNotKept: { atMs: number; reason: string } | null;
 }
 
-export function Validation({ topic }: { topic: string }) {
-  const status = useApi<{ items: Status[] }>(`validation?topic=${encodeURIComponent(topic)}`).data?.items[0];
-  if (status === undefined) return null;
-  const { subject, strategy, bindings, checksUnbound, rejectsTopic, lastFailure, lastNotKept } = status;
+export function Validation({
+  topic,
+  config,
+  isEditable,
+}: {
+  topic: string;
+  config: readonly ConfigEntry[];
+  isEditable: boolean;
+}) {
+  const resource = useApi<{ items: ValidationStatus[] }>(withQuery('validation', { topic }));
+  const status = resource.data?.items[0];
+  const hasBindings = status?.bindings !== undefined;
   return (
-    <Card title="Schema validation">
+    <Card
+      title="Schema validation"
+      actions={
+        isEditable &&
+        resource.data && <ValidationSwitch topic={topic} config={config} hasBindings={hasBindings} />
+      }
+    >
+      <Loaded resource={resource}>
+        {() => (status ? <Status {...status} /> : <p class="muted">Off: the topic accepts any value.</p>)}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Status(status: ValidationStatus) {
+  const { topic, subject, strategy, bindings, checksUnbound, rejectsTopic, lastFailure, lastNotKept } =
+    status;
+  return (
+    <>
       {bindings?.map((binding) => (
         <p class="wrap" key={binding.mqtt}>
-          Messages on <b>{binding.mqtt}</b> must match the subject <b>{binding.subject}</b>
+          Messages on <b>{binding.mqtt}</b> must match the subject{' '}
+          <a href={link('schemas', { subject: binding.subject })}>{binding.subject}</a>
           {binding.message && ` (message ${binding.message})`}.
         </p>
       ))}
@@ -41,12 +72,13 @@ export function Validation({ topic }: { topic: string }) {
           'Other messages are not checked, and count as valid'
         ) : (
           <>
-            {bindings ? 'Other messages' : 'Values'} must match the subject <b>{subject}</b>
+            {bindings ? 'Other messages' : 'Values'} must match the subject{' '}
+            <a href={link('schemas', { subject })}>{subject}</a>
             {strategy && ` or a subject ${topic}-<record name>`}
             {bindings && ', if it exists'}
           </>
         )}
-        . Since the start: {formatCount(status.valid)} valid, {formatCount(status.invalid)} invalid,{' '}
+        . Since the hub started: {formatCount(status.valid)} valid, {formatCount(status.invalid)} invalid,{' '}
         {formatCount(status.unavailable)} refused while the registry was unavailable.
       </p>
       {lastFailure !== null && (
@@ -64,6 +96,6 @@ export function Validation({ topic }: { topic: string }) {
           {lastNotKept && ` (${formatTime(lastNotKept.atMs)}: ${lastNotKept.reason})`}.
         </p>
       )}
-    </Card>
+    </>
   );
 }

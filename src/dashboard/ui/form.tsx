@@ -47,7 +47,10 @@ export function Form({ submit, kind = 'primary', inline, onSubmit, onCancel, chi
   const element = useRef<HTMLFormElement>(null);
   const edits = useRef(0);
   const isDangerous = kind === 'danger' || confirmation !== undefined;
-  useLayoutEffect(() => problem?.control.focus(), [problem]);
+  useLayoutEffect(() => {
+    problem?.control.closest('details')?.setAttribute('open', '');
+    problem?.control.focus();
+  }, [problem]);
 
   async function run() {
     if (isBusy) return;
@@ -88,13 +91,13 @@ export function Form({ submit, kind = 'primary', inline, onSubmit, onCancel, chi
       }}
     >
       <ProblemContext.Provider value={problem}>{children}</ProblemContext.Provider>
-      {confirmation && <Effect>{confirmation.effect}</Effect>}
+      {confirmation && <Effect key={confirmation.label}>{confirmation.effect}</Effect>}
       {error && <Failure error={error} />}
       <div class="row form-actions">
         {(onCancel || confirmation) && <Button onClick={onCancel ?? handleEdit}>Cancel</Button>}
         {/* A new key drops the focus, so that a second Enter does not press the button in its new role. */}
         <button
-          key={isDangerous}
+          key={`${isDangerous} ${confirmation?.label}`}
           type={isDangerous ? 'button' : 'submit'}
           class={`button ${isDangerous ? 'danger' : kind}`}
           aria-disabled={isBusy}

@@ -5,7 +5,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
     getGroupOffsets resetGroupOffsets publishMqttMessage listRetainedMessages listMqttLastValues getRecordForms
     getSeries sendCommand getCommand`,
   viewer: `getReassignments getInfo getClusterStatus listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
-    getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
+    previewRetention getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
     listQueues getQueue getQueueSettings listQueueGivenUp listMqttDevices getMqttDevice listMqttDeviceMessages
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview listProblems getHistory
     listPartitionReplicas getScrub getBackups getClock listVolumes getTopicVolumes listConsumers getConsumer listMqttTopics listSinks listSinkGivenUp

@@ -1,0 +1,58 @@
+import { useEffect, useState } from 'preact/hooks';
+import type { LogRecord } from '../api/types.ts';
+import { formatBytes, plural } from '../format/numbers.ts';
+import { Button, Segmented } from '../ui/controls.tsx';
+import { Failure } from '../ui/states.tsx';
+import { type DownloadFormat, type DownloadProgress, download } from './download.ts';
+import type { RecordQuery } from './query.ts';
+
+const SCOPES = { all: 'All matches', listed: 'Only the listed' };
+
+export function Downloads({ query, listed }: { query: RecordQuery; listed: readonly LogRecord[] }) {
+  const [scope, setScope] = useState<keyof typeof SCOPES>('all');
+  const [running, setRunning] = useState<AbortController>();
+  const [progress, setProgress] = useState<DownloadProgress>();
+  const [error, setError] = useState<Error>();
+  useEffect(() => () => running?.abort(), [running]);
+  async function start(format: DownloadFormat) {
+    const abort = new AbortController();
+    setRunning(abort);
+    setError(undefined);
+    setProgress({ records: 0, bytes: 0 });
+    try {
+      const only = scope === 'listed' ? listed : undefined;
+      await download(query, { format, only, signal: abort.signal, onProgress: setProgress });
+    } catch (thrown) {
+      setProgress(undefined);
+      if (!abort.signal.aborted) setError(thrown as Error);
+    }
+    setRunning(undefined);
+  }
+  if (listed.length === 0 && running === undefined) return null;
+  return (
+    <>
+      <div class="row">
+        <Segmented<keyof typeof SCOPES>
+          label="Records to download"
+          options={SCOPES}
+          value={scope}
+          onChange={setScope}
+        />
+        {(['csv', 'ndjson'] as const).map((format) => (
+          <Button key={format} kind="quiet" disabled={running !== undefined} onClick={() => start(format)}>
+            Download {format.toUpperCase()}
+          </Button>
+        ))}
+        {progress && (
+          <span class="muted">
+            {running ? 'Reading:' : 'Saved'} {plural(progress.records, 'record')},{' '}
+            {formatBytes(progress.bytes)}
+          </span>
+        )}
+        {running && <progress aria-label="Download progress" value={progress?.share ?? 0} />}
+        {running && <Button onClick={() => running.abort()}>Cancel download</Button>}
+      </div>
+      {error && <Failure error={error} />}
+    </>
+  );
+}

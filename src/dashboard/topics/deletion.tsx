@@ -1,0 +1,65 @@
+// States which stored records a change of a topic's config would delete.
+import type { ComponentChildren } from 'preact';
+import { get } from '../api/client.ts';
+import { formatCount, plural } from '../format/numbers.ts';
+import { withQuery } from '../state/route.ts';
+import { type ConfigEntry, formatSetting, limitOf } from './settings.ts';
+
+type Config = Readonly<Record<string, string>>;
+
+const RETENTION_LIMITS = ['retention.ms', 'retention.bytes'];
+const COMPACTION_DELAYS = ['min.compaction.lag.ms', 'delete.retention.ms'];
+
+/** Resolves to undefined if the change puts no record at risk. */
+export async function describeDeletion(
+  topicUrl: string,
+  name: string,
+  value: string,
+): Promise<ComponentChildren> {
+  if (!['cleanup.policy', ...RETENTION_LIMITS, ...COMPACTION_DELAYS].includes(name)) return undefined;
+  const { config } = await get<{ config: ConfigEntry[] }>(topicUrl);
+  const before: Config = Object.fromEntries(config.map((entry) => [entry.name, entry.value]));
+  const after = { ...before, [name]: value };
+  const { records, excessRecords } = await get<{ records: number; excessRecords: number }>(
+    withQuery(`${topicUrl}/retention-preview`, {
+      ms: limitIn(after, 'delete', 'retention.ms'),
+      bytes: limitIn(after, 'delete', 'retention.bytes'),
+    }),
+  );
+  const isTightened = (policy: string, limits: string[]) =>
+    limits.some(
+      (limit) =>
+        (limitIn(after, policy, limit) ?? Number.POSITIVE_INFINITY) <
+        (limitIn(before, policy, limit) ?? Number.POSITIVE_INFINITY),
+    );
+  const expires = excessRecords > 0 || isTightened('delete', RETENTION_LIMITS);
+  const compacts = isTightened('compact', COMPACTION_DELAYS);
+  if (records === 0 || !(expires || compacts)) return undefined;
+  const [age, size] = RETENTION_LIMITS.map((limit) => formatSetting(limit, after[limit] ?? ''));
+  return (
+    <>
+      {expires && (
+        <p>
+          This deletes{' '}
+          <b>
+            {formatCount(excessRecords)} of {plural(records, 'record')}
+          </b>
+          , and others as they reach a limit (age: {age}; size per partition: {size}). A record stays until
+          its whole segment is beyond the limit.
+        </p>
+      )}
+      {compacts && (
+        <p>
+          Compaction can delete <b>up to {plural(records, 'record')}</b>. It keeps only the latest value of
+          each key.
+        </p>
+      )}
+      <p>Deleted records cannot be recovered.</p>
+    </>
+  );
+}
+
+/** Undefined if there is no limit, or the cleanup policy does not apply it. */
+function limitIn(config: Config, policy: string, name: string): number | undefined {
+  return config['cleanup.policy']?.includes(policy) ? limitOf(config[name] ?? '') : undefined;
+}
