@@ -1,18 +1,17 @@
-// Collects a stream in memory.
-import { Readable } from 'node:stream';
-import { getStreamAsBuffer, MaxBufferError } from 'get-stream';
+// Collects a stream in memory. get-stream 9 throws on Node 24 if the first chunk is empty.
 
 /** Returns undefined, and stops reading, if the stream has more than `bytesMax` bytes. An absent stream is empty. */
 export async function readStream(
-  stream: AsyncIterable<Uint8Array> | undefined,
+  stream: AsyncIterable<Uint8Array | string> | undefined,
   bytesMax: number,
 ): Promise<Buffer | undefined> {
-  try {
-    return await getStreamAsBuffer(stream ?? Readable.from([]), { maxBuffer: bytesMax });
-  } catch (error) {
-    if (error instanceof MaxBufferError) return undefined;
-    // The content may be secret, and errors are logged.
-    delete (error as { bufferedData?: unknown }).bufferedData;
-    throw error;
+  const chunks: Buffer[] = [];
+  let length = 0;
+  for await (const chunk of stream ?? []) {
+    const bytes = Buffer.from(chunk);
+    length += bytes.length;
+    if (length > bytesMax) return undefined;
+    chunks.push(bytes);
   }
+  return Buffer.concat(chunks);
 }

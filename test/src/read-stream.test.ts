@@ -2,6 +2,7 @@ import { expect, it } from 'vitest';
 import { readStream } from '../../src/read-stream.ts';
 
 async function* chunks(error?: Error) {
+  yield Buffer.alloc(0);
   yield Buffer.from('ab');
   yield Buffer.from('c');
   if (error) throw error;
