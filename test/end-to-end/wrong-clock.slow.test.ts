@@ -23,6 +23,7 @@ state_partitions = 1
 partitions = 1
 [storage]
 scrub_interval = "0s"
+check_interval = "100ms"
 [mqtt]
 delayed_publish = true
 queue_age_max = "7d"
@@ -107,12 +108,14 @@ class Gateway {
     return ALL.filter((_, index) => found[index]);
   }
 
-  /** Lets time pass, and waits until a retention cycle has deleted a record of the newest topic. */
+  /** Lets time pass, and waits until a later retention cycle has deleted a record of a new topic. */
   async run(durationMs: number): Promise<void> {
+    // The hub notices a step when it reads its clock.
+    this.hub.broker.hub.clock.now();
+    this.clock.skip(durationMs);
     const name = `canary-${this.hub.broker.hub.topics.list().length}`;
     await this.api('topics', { topic: name, config: { 'retention.ms': '1' } });
     await this.api(`topics/${name}/records`, { value: 'x' });
-    this.clock.skip(durationMs);
     await eventually(() => expect(this.hub.broker.hub.topics.partition(name, 0)!.logStartOffset).toBe(1));
   }
 

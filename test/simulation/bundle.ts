@@ -43,6 +43,8 @@ export async function loadSimulation(edits: SafetyRule['edits'] = []): Promise<t
     format: 'cjs',
     target: 'node20',
     packages: 'external',
+    // An ES module's default export does not survive require().
+    alias: { 'p-map': fileURLToPath(import.meta.resolve('p-map')) },
     supported: { 'dynamic-import': false },
     define: { 'import.meta.url': JSON.stringify(import.meta.url), 'import.meta.dirname': 'undefined' },
     plugins: [

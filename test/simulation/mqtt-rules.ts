@@ -150,7 +150,7 @@ export const MQTT_RULES = {
   },
   'dependent-record-needs-reports': {
     schedule: 'contended-order',
-    edits: [['src/cluster/forwarding/leader-service.ts', 'request.isDependent !== false', 'false']],
+    edits: [['src/cluster/forwarding/leader-service.ts', 'if (request.isDependent)', 'if (false)']],
   },
   'write-follows-overdue-round': {
     schedule: 'order-with-late-rounds',

@@ -6,6 +6,7 @@ import { openAedesStore } from '../../../src/aedes/aedes-store.ts';
 import { EtcdError } from '../../../src/cluster/etcd/etcd.ts';
 import { NODES_MAX } from '../../../src/cluster/metadata/cluster-records.ts';
 import { differingSections, settingsOf } from '../../../src/cluster/metadata/settings.ts';
+import { withPort } from '../../../src/embedded/port.ts';
 import { connectMetadata } from '../../../src/lifecycle/cluster-member.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { recordingLogger } from '../../helpers/hub.ts';
@@ -77,10 +78,8 @@ it('refuses an etcd whose transactions are too small for a failover', async () =
 
 it('refuses aedes before it creates its state topic', async () => {
   cluster = await startCluster({ nodes: 1 });
-  const { hub } = cluster.node(1).broker;
-  await expect(openAedesStore({ hub } as Parameters<typeof openAedesStore>[0])).rejects.toThrow(
-    'remove [cluster]',
-  );
+  const { hub, messaging } = cluster.node(1).broker;
+  await expect(openAedesStore(withPort({}, { hub, messaging }))).rejects.toThrow('remove [cluster]');
   expect(hub.topics.get('__aedes_state')).toBeUndefined();
 });
 

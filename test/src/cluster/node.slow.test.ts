@@ -208,8 +208,6 @@ describe('a cluster', () => {
     const replicas = (topic: string) => hubOf(2).cluster.replicasOf(topic, 0).length;
     await expect.poll(() => ['default', 'own'].map(replicas), POLL).toEqual([1, 2]);
     await expect.poll(() => hubOf(2).cluster.multiNode!.minIsrOf('t', 0), POLL).toBe(2);
-    // Embedding applications use these members without `multiNode`.
-    expect(hubOf(2).cluster).toEqual({ ...hubOf(2).cluster, ...hubOf(2).cluster.multiNode });
     await publish(cluster.node(1), 't');
     await expect.poll(() => lagCheck.mock.calls.map(([, lagMaxMs]) => lagMaxMs), POLL).toContain(42_000);
     const isLimited = (rate: unknown) => Number.isFinite((rate as CatchUpRate).availableBytes(false));

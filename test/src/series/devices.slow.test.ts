@@ -317,7 +317,8 @@ it('says where retention ends, and how to change it', async () => {
 
 it('finds the redirects from before the index, and is partial until then', async () => {
   const directory = temporaryDirectory();
-  const start = () => openSeriesHub(hubToml(), undefined, directory.path);
+  // The index of last values would take the failed read.
+  const start = () => openSeriesHub(hubToml('[mqtt]\nlast_values = false\n'), undefined, directory.path);
   // Like an older release, the first run does not mark the index as complete.
   const addMark = vi.spyOn(Redirects.prototype, 'addMark').mockReturnValue();
   onTestFinished(() => addMark.mockRestore());

@@ -24,8 +24,8 @@ import { crash, leave, message, PERSISTENT, ping, recordCount, stateLogOf } from
 
 const DEVICES = 40;
 const NAMES = Array.from({ length: DEVICES }, (_, index) => `d${index}`);
-/** One batch per read, so that reads count the records that a session passes. */
-const OPTIONS = { followBytesMax: 1 };
+/** One batch per read, and no other reader, so that reads count the records that a session passes. */
+const OPTIONS = { followBytesMax: 1, lastValues: false };
 
 const willOf = (name: string) =>
   ({ topic: `status/${name}`, payload: Buffer.from('offline'), qos: 1, retain: true }) as const;

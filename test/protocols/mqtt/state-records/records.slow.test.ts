@@ -37,7 +37,8 @@ const TOPICS = 200;
 
 /** Starts a broker with more non-empty topics than a delivery record lists inline. */
 async function serveManyTopics(): Promise<Serving> {
-  const broker = await serve();
+  // The device's last state would be written beside the session's records.
+  const broker = await serve({ lastValues: false });
   for (let index = 0; index < TOPICS; index++) await broker.hub.produce(`t${index}`, { value: 'old' });
   return broker;
 }

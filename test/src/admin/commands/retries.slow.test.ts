@@ -124,7 +124,7 @@ it('fails with 503 while the leader lacks the request or a partition is offline,
   write.mock.contexts[0].close();
   expect(await send(other, 'pump')).toMatchObject({
     status: 503,
-    error: { message: expect.stringContaining('yet to be upgraded') },
+    error: { message: expect.stringContaining('is starting') },
   });
   expect(await storedIds(leader, 'commands/pump')).toEqual(['first']);
 
