@@ -23,6 +23,8 @@ export const FEATURE_LEVELS = {
   'kept-lifetime': 10,
   /** An older node refuses a device view with `removedAtMs`, and replays a former device's messages to its successor. */
   'former-devices': 10,
+  /** An older coordinator would let a connection with an empty client ID displace its device. */
+  'stand-ins': 10,
 } as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;

@@ -360,6 +360,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
 
   takeOver(): void {
     this.#stopPacing();
+    if (this.#state === 'connected' && this.#accepted!.attachment.giveWay?.()) return;
     this.fail(
       new MqttError('taken-over', REASON.SESSION_TAKEN_OVER, 'Another connection uses the same client ID'),
     );

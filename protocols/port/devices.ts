@@ -142,6 +142,8 @@ export type Cancellation =
       readonly cancelled: number;
       /** The messages that were sent and not acknowledged. They are not sent again. */
       readonly alreadySent: number;
+      /** An added device's retained commands, which still wait. Absent if there is none. */
+      readonly retained?: number;
     }
   | { readonly refused: 'no-session' }
   | { readonly refused: 'unavailable'; readonly message: string };
@@ -229,6 +231,11 @@ export interface MqttDeviceAdmin {
   list(query: DeviceQuery): Promise<DevicePage>;
   /** Asks the coordinator in a cluster. Rejects if the session cannot be read, with the code `closed` if that may pass. */
   read(clientId: string): Promise<DeviceDetail | undefined>;
+  /**
+   * Whether a stored session subscribes to a command's topic, but no longer waits for it. Any receipt of the session for
+   * it has then been written. Rejects if the session cannot be read. @internal
+   */
+  isPast(clientId: string, command: Omit<PlainCommand, 'stamp'>): Promise<boolean>;
   /** The recent denials of a client ID on the nodes that answer. */
   denials(clientId: string): Promise<Denial[]>;
   /** The wrong addresses of the last hour in the partitions that this node leads, newest first. @internal */

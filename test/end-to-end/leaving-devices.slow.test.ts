@@ -300,7 +300,6 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
   });
 
   test('the receipt of another user with an empty client ID names the assigned ID', async () => {
-    await fleet.add('watched');
     const watcher = await fleet.logIn('admin', { ...CLEAN, clientId: '' }, 5);
     await subscribe(watcher, 'commands/watched');
     await fleet.command('watched', 'on');

@@ -21,6 +21,7 @@ import { liveDevices } from './live-devices.ts';
 import { MissedCommands } from './missed-commands.ts';
 import { byCodeUnits, SmallestNames } from './name-page.ts';
 import { OvertakenSessions } from './overtaken-sessions.ts';
+import { isPast } from './passed-commands.ts';
 import { QueueRanking, type Ranked } from './queue-ranking.ts';
 import type { QueueSizes, Refresh } from './queue-sizes.ts';
 
@@ -171,6 +172,10 @@ export function createDeviceAdmin(
   return {
     list,
     read: (clientId) => directory.read(clientId),
+    async isPast(clientId, command) {
+      const stored = await sessions.peek(clientId);
+      return stored !== undefined && isPast(stored, command);
+    },
     cancel: async (clientId) =>
       isBridgeSession(options.bridges, clientId)
         ? { refused: 'no-session' }

@@ -53,6 +53,8 @@ export class CommandQueue implements CommandListener<Session> {
   readonly #host: HeldHost;
   readonly #isKept: boolean;
   readonly #hasLifetime: boolean;
+  /** Another program with the device's login may want the unmatched commands, so it never finishes subscribing. */
+  readonly #isStandIn: boolean;
   /** The commands that wait at any QoS, and those to which any rule applies. */
   readonly #topics: CommandTopics;
   readonly #commands: CommandTopics;
@@ -81,6 +83,7 @@ export class CommandQueue implements CommandListener<Session> {
     this.#session = session;
     this.#host = host;
     this.#isKept = isKept;
+    this.#isStandIn = stored.session.hasOnlyStandIns === true;
     this.isTransient = isQueueOnly === true;
     this.isFirstConnection = isPrepared === true && !hasConnected;
     for (const { filter, waitCount = 0 } of prepared) this.#filters.set(filter, waitCount);
@@ -248,7 +251,7 @@ export class CommandQueue implements CommandListener<Session> {
 
   onPacket(type: number): void {
     if (this.#phase === 'retiring') this.#retire(0);
-    if (this.#phase !== 'subscribing' || type === PACKET_TYPE.SUBSCRIBE) return;
+    if (this.#phase !== 'subscribing' || type === PACKET_TYPE.SUBSCRIBE || this.#isStandIn) return;
     const nowMs = this.#host.hub.clock.monotonic();
     // The device may still wait for its SUBACK.
     if (this.#session.durable!.isHolding) this.#subscribedAtMs = nowMs;
@@ -265,7 +268,7 @@ export class CommandQueue implements CommandListener<Session> {
     this.#held.stop();
     this.sender.lookAhead.clear();
     this.pause.end();
-    if (this.#phase === 'new') return;
+    if (this.#phase === 'new' || this.#isStandIn) return;
     // Newer unmatched commands must not keep the filters of a persistent session beyond their own count.
     const isLastWait = this.#permanent.length === 0 && this.#haveAllWaited(LOST_LINKS_MAX);
     const waitsMax = this.#phase === 'subscribing' && !this.#hasMovedOn && !isLastWait ? LOST_LINKS_MAX : 0;

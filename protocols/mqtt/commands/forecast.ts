@@ -4,7 +4,7 @@ import { matchesFilter } from '../../mapping/topic-filter.ts';
 import type { CutoffKind } from '../../port/hub.ts';
 import type { MqttOptions } from '../options.ts';
 import type { SessionContents } from '../persistence/session-store.ts';
-import type { Forecast } from '../reader/queues.ts';
+import type { Forecast, QueuedMessage } from '../reader/queues.ts';
 import { isAddedDevice } from '../session/added-device.ts';
 import { owedTopicsOf } from '../state-records/held-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
@@ -33,6 +33,13 @@ export class Forecasts {
   /** The lifetime of a connection that begins now. */
   get lifetime(): Lifetime {
     return new Lifetime(this.#host.hub, this.#settings);
+  }
+
+  /** Whether the message is a command, and its topic's retained message. */
+  isRetainedCommand({ origin, mqttTopic }: Pick<QueuedMessage, 'origin' | 'mqttTopic'>): boolean {
+    const host = this.#host;
+    const retention = retentionOf(host, origin, () => host.retained.find(mqttTopic)?.entry);
+    return retention === 'current' && allCommandTopics(host.hub).includes(origin.message);
   }
 
   /** Ends the lifetime of this command and all older ones for good, if it is overdue. Never rejects. */

@@ -14,7 +14,7 @@ import { isAddedDevice } from '../session/added-device.ts';
 import type { Session } from '../session/session.ts';
 import { unacknowledgedCommands } from '../state-records/delivery-record.ts';
 import { isOwedChunk } from '../state-records/held-record.ts';
-import { NEVER_EXPIRES } from '../state-records/session-records.ts';
+import { isUnused, NEVER_EXPIRES } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import { positionOfOrigin } from '../subscriptions/log-source.ts';
 import { isBefore } from './claims.ts';
@@ -73,7 +73,9 @@ export class StoredQueues implements DeviceQueues {
     reason: EndReason,
   ): Promise<SessionChanges | string | undefined> {
     const { hub, ended } = this.#host;
-    if (!this.keeps(clientId, store.index.get(clientId)?.owner)) return undefined;
+    const owner = store.index.get(clientId)?.owner;
+    if (!this.keeps(clientId, owner)) return undefined;
+    if (reason === 'session-deleted') return this.#renew(store, owner!);
     const stored = await store.readForUpdate(clientId);
     if (stored === undefined) return undefined;
     const kept = this.#commandSubscriptions(clientId, stored.subscriptions);
@@ -106,6 +108,27 @@ export class StoredQueues implements DeviceQueues {
       subscriptions: new Map([...removals, ...queue.subscriptions!]),
       delivery: { ...queue.delivery!, inFlight: [], held: [...unacknowledgedCommands(inFlight), ...held] },
       received: null,
+    };
+  }
+
+  /** Drops all messages, and leaves an empty queue. Deletion also repairs a session that cannot be read. */
+  async #renew(store: SessionStore, owner: Principal): Promise<SessionChanges | string> {
+    const { hub, ended } = this.#host;
+    const { name } = owner;
+    // This comes first, so that no command falls between the two queues.
+    const start = await findQueueStart(hub, [name]).catch((error: Error) => error.message);
+    if (typeof start === 'string') return start;
+    const problem = await ended.dropMessages(store, name, 'session-deleted');
+    if (problem !== undefined) return problem;
+    const previous = await store.readSession(name).catch(() => undefined);
+    const removals = store.removals(name);
+    const queue = preparedSession(hub, owner, start);
+    const { hasOnlyStandIns } = previous ?? {};
+    return {
+      ...removals,
+      ...queue,
+      session: { ...queue.session!, hasConnected: !isUnused(previous), hasOnlyStandIns },
+      subscriptions: new Map([...removals.subscriptions!, ...queue.subscriptions!]),
     };
   }
 

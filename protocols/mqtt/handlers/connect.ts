@@ -44,6 +44,7 @@ import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
 import { toStoredWill } from '../system/will.ts';
 import { checkWill } from '../system/will-check.ts';
 import { connectRejectionError } from '../transports/rejection.ts';
+import { StandIn } from './stand-in.ts';
 
 /** This many packet identifiers fit in one MQTT string. */
 const UNRELEASED_LISTED_MAX = 10_000;
@@ -388,8 +389,10 @@ function checkConnack(connect: ConnectAttempt): boolean {
 }
 
 /** Sends CONNACK and starts the session. `isResumed` is the Session Present flag [MQTT-3.2.2-3]. */
-function completeConnect(connect: ConnectAttempt, { attachment, records, isResumed }: Grant): void {
+function completeConnect(connect: ConnectAttempt, grant: Grant): void {
   const { client, clientId } = connect;
+  const { records, isResumed } = grant;
+  const attachment = mayStandIn(connect) ? new StandIn(client, clientId, grant.attachment) : grant.attachment;
   assert(!client.context.clients.has(clientId), 'the previous connection is closed before CONNACK');
   checkResumption(connect, records);
   client.context.counters.sent[PACKET_TYPE.CONNACK]!++;
@@ -403,6 +406,11 @@ function completeConnect(connect: ConnectAttempt, { attachment, records, isResum
   rejoinGroups(client.context.shared, accepted.session);
   client.context.queues.rejoin(accepted.session);
   resumeRetained(accepted.session, records.subscriptions, toRetainedContext(client.context));
+}
+
+function mayStandIn({ client: { context }, packet, principal, expirySeconds }: ConnectAttempt): boolean {
+  if (packet.clientId !== '' || expirySeconds > 0) return false;
+  return keepsCommands(context.hub, context.options, principal.name, principal);
 }
 
 function capabilities({

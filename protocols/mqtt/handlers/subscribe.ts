@@ -17,6 +17,7 @@ import { isRetriableAppend } from '../../writes/error-classes.ts';
 import { checkTopicFilter } from '../check-topic-filter.ts';
 import type { ConnectedClient, Context, PacketHandler } from '../client.ts';
 import { toHookClient, toRetainedContext } from '../client.ts';
+import { allCommandTopics } from '../commands/command-filters.ts';
 import type { NewSubscription } from '../delivery/dispatchers.ts';
 import { awaitQueuedMessages } from '../delivery/queue-before-suback.ts';
 import { busyError, closeDelayMs, protocolError } from '../errors.ts';
@@ -38,6 +39,7 @@ import { isExpectedDenial } from '../security/expected-denials.ts';
 import type { RetainedRequest, Session } from '../session/session.ts';
 import type { JoinRefusal } from '../share/shares.ts';
 import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
+import { undecidedStandIn } from './stand-in.ts';
 
 /** Marks a filter that a later SUBSCRIBE may get. It is never sent in a SUBACK. */
 const TEMPORARY_FAILURE = REASON.SERVER_BUSY;
@@ -58,6 +60,8 @@ export const subscribeHandler: PacketHandler = {
     const limited = parseRequests(portion, client.context);
     const packet = client.isBridge ? withBridgeOptions(limited) : limited;
     if (client.publishes.delaysSubscribe) return client.publishes.settled();
+    const standIn = undecidedStandIn(client);
+    if (standIn !== undefined && asksForCommands(client, packet)) return standIn.takeQueue();
     const repeated = repeatedFilters(client, packet);
     const preparing =
       refreshOffsets(client, packet, repeated.size > 0) ??
@@ -104,6 +108,17 @@ export const subscribeHandler: PacketHandler = {
     return isComplete ? undefined : Promise.resolve();
   },
 };
+
+function asksForCommands(client: ConnectedClient, { requests }: ReplayablePacket): boolean {
+  const { hub, options } = client.context;
+  const commands = allCommandTopics(hub);
+  return requests.some(
+    (request) =>
+      !exceedsLimits(request.filter, options) &&
+      commands.partsOf(request.filter).length > 0 &&
+      maySubscribe(client, request),
+  );
+}
 
 /** Clients do not repeat a refused subscription, and would look online without receiving anything. */
 function closeInsteadOfSuback(client: ConnectedClient, { reason }: Progress): void {

@@ -60,6 +60,8 @@ export class ReceiptWriter {
   problem: string | undefined;
   readonly #host: ReceiptHost;
   readonly #client: ReceiptClient;
+  /** A stand-in's client ID can change between a charge and its release. */
+  readonly #clientIdLength: number;
   /** By packet ID. */
   readonly #inFlight = new LazyMap<number, ReceiptRequest>();
   #nextBatch: Receipt[] | undefined;
@@ -73,6 +75,7 @@ export class ReceiptWriter {
   constructor(host: ReceiptHost, client: ReceiptClient) {
     this.#host = host;
     this.#client = client;
+    this.#clientIdLength = client.clientId.length;
   }
 
   /** Whether {@link admits} has refused a message, which still has to wait. */
@@ -133,7 +136,7 @@ export class ReceiptWriter {
   }
 
   #bytesOf({ id, mqttTopic }: ReceiptRequest): number {
-    return RECEIPT_BYTES + 2 * (id.length + this.#client.clientId.length) + mqttTopic.length;
+    return RECEIPT_BYTES + 2 * (id.length + this.#clientIdLength) + mqttTopic.length;
   }
 
   #charge(request: ReceiptRequest): void {

@@ -1,16 +1,19 @@
 // Cancels the messages of a session that has no connection. Their receipts precede the write that moves the cursors, so
 // after a failure the messages are still queued.
 
+import { deviceTopicsOf } from '../../mapping/device-topics.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
 import type { AppendRejected, Cancellation, Hub } from '../../port/index.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
-import { mergePositions } from '../state-records/log-positions.ts';
+import { type LogPosition, mergePositions } from '../state-records/log-positions.ts';
 import { toLogPosition } from '../state-records/position-snapshot.ts';
 import type { EndedSessions } from './ended-sessions.ts';
 import type { SessionChanges, SessionStore } from './session-store.ts';
 
 /** Beyond any log, so that a cancelled exchange does not show its record as acknowledged. */
 const NO_OFFSET = 2 ** 48 - 1;
+/** Further retained commands arrive only with a new subscription, and without a receipt. */
+const RETAINED_HELD_MAX = 256;
 
 /** Call within the session's queue of operations. Rejects if the session cannot be read. */
 export async function cancelMessages(
@@ -32,21 +35,40 @@ export async function cancelMessages(
   const ends = backlog.queue.cursors.flatMap(({ source, offset, end }) =>
     end > offset ? toLogPosition(source, end) : [],
   );
-  const cancelled = await ended.dropCancelled(store.index.get(clientId)!, clientId, backlog);
-  if (typeof cancelled === 'string') return { refused: 'unavailable', message: cancelled };
+  const dropped = await ended.dropCancelled(store.index.get(clientId)!, clientId, backlog);
+  if (typeof dropped === 'string') return { refused: 'unavailable', message: dropped };
+  const { cancelled, retained } = dropped;
+  const held = retained.slice(0, RETAINED_HELD_MAX);
   const cursors = subscriptions.size === 0 ? undefined : mergePositions(delivery.cursors ?? [], ends);
+  // MQTT no longer queues the retained commands, so that clearing or replacing one still withdraws it.
+  const claims = [...subscriptions.keys()]
+    .filter((filter) => deviceTopicsOf(hub.settings).mayMatchCommands(filter))
+    .map((filter) => ({ filter, ends: endsOf(held) }));
   const failure = await write({
     delivery: {
       ...delivery,
       cursors,
       inFlight: delivery.inFlight.flatMap(withoutMessage),
-      held: delivery.held && [],
-      notes: undefined,
+      held: held.length > 0 ? held : delivery.held && [],
+      notes: held.length > 0 ? { claims } : undefined,
     },
   });
   if (failure !== undefined) return { refused: 'unavailable', message: failure.message };
   const sentHeld = backlog.held?.filter(({ wasSent }) => wasSent) ?? [];
-  return { cancelled, alreadySent: backlog.unacknowledged.length + sentHeld.length };
+  const alreadySent = backlog.unacknowledged.length + sentHeld.length;
+  return { cancelled, alreadySent, ...(retained.length > 0 && { retained: retained.length }) };
+}
+
+function endsOf(positions: readonly LogPosition[]): LogPosition[] {
+  const ends = positions.map(({ topicId, partition, offset }) => ({
+    topicId,
+    partition,
+    offset: offset + 1,
+  }));
+  return mergePositions(
+    [],
+    ends.sort((left, right) => left.offset - right.offset),
+  );
 }
 
 /**

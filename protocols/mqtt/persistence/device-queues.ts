@@ -11,8 +11,8 @@ export interface DeviceQueues {
   /** Returns undefined if MQTT's own rules are all that the restored session needs. */
   attach(session: Session, stored: StoredRecords): Session['commands'];
   /**
-   * Drops a session's other messages, and returns the changes that leave only its commands. Returns undefined if the
-   * session must be deleted instead, or else why it cannot end yet. Rejects if it cannot be read.
+   * Drops a session's other messages, and returns the changes that leave only its commands, or none after a deletion.
+   * Returns undefined if the session must be deleted instead, or else why it cannot end yet. Rejects if it cannot be read.
    */
   reset(
     store: SessionStore,

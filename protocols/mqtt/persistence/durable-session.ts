@@ -49,6 +49,7 @@ export class DurableSession implements SessionPersistence {
   readonly #owner: StoredSession['owner'];
   readonly #wasPrepared: boolean | undefined;
   readonly #isQueueOnly: boolean;
+  readonly #hasOnlyStandIns: boolean | undefined;
   readonly #cursors: CursorChanges;
   readonly #chunks: SubscriptionChunks;
   readonly #storage: SessionStorage;
@@ -94,6 +95,7 @@ export class DurableSession implements SessionPersistence {
     this.#owner = stored.session.owner;
     this.#wasPrepared = stored.session.wasPrepared;
     this.#isQueueOnly = stored.session.isQueueOnly === true;
+    this.#hasOnlyStandIns = stored.session.hasOnlyStandIns;
     this.#cursors = cursors;
     this.#chunks = new SubscriptionChunks(stored.chunkByFilter);
     this.#hasEndedRecord = stored.ended !== undefined;
@@ -341,6 +343,7 @@ export class DurableSession implements SessionPersistence {
       owner: this.#owner,
       wasPrepared: this.#wasPrepared,
       ...(this.#isQueueOnly && { isPrepared: true, isQueueOnly: true, hasConnected: true }),
+      ...(this.#hasOnlyStandIns && { hasOnlyStandIns: true }),
     };
     const changes = this.#takeChanges(session);
     assert(!this.#session.closed, "a session's final cursors are taken before it is unregistered");

@@ -20,6 +20,7 @@ import type { Session } from '../session/session.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
 import type { HeldCommand } from '../state-records/held-record.ts';
 import { byTopicPartition } from '../state-records/log-positions.ts';
+import { positionOfOrigin } from '../subscriptions/log-source.ts';
 import type { IndexEntry } from './session-index.ts';
 import type { SessionContents, SessionStore } from './session-store.ts';
 
@@ -59,6 +60,8 @@ interface Scan {
   read(): Backlog | Promise<Backlog | undefined>;
   /** The queued messages so far that would otherwise have been sent or held. */
   waitingCount: number;
+  /** Set if an added device's retained commands are collected here instead of being dropped. */
+  retained?: HeldCommand[];
 }
 
 /** `requests` are the unacknowledged messages, and the queued ones that ask for receipts. */
@@ -70,7 +73,10 @@ interface EndedSessionsOptions {
   readonly queues: Queues;
   readonly outcomes: Outcomes;
   readonly devices: Devices;
-  readonly forecasts: { of(clientId: string, stored: SessionContents): Promise<Forecast | undefined> };
+  readonly forecasts: {
+    of(clientId: string, stored: SessionContents): Promise<Forecast | undefined>;
+    isRetainedCommand(item: QueuedMessage): boolean;
+  };
   readonly settings: Pick<MqttOptions, 'bridges'>;
 }
 
@@ -122,12 +128,20 @@ export class EndedSessions {
     return undefined;
   }
 
-  /** Returns the number of messages that were waiting, or else why they must stay queued. Never rejects. */
-  async dropCancelled(entry: IndexEntry, clientId: string, backlog: Backlog): Promise<number | string> {
-    const scan = this.#createScan(clientId, entry.owner, 'cancelled', () => backlog);
+  /**
+   * Returns the number of messages that were waiting, or else why they must stay queued. A retained command is not
+   * dropped, because the device would still get it when it subscribes. Never rejects.
+   */
+  async dropCancelled(
+    entry: IndexEntry,
+    clientId: string,
+    backlog: Backlog,
+  ): Promise<{ readonly cancelled: number; readonly retained: readonly HeldCommand[] } | string> {
+    const retained: HeldCommand[] = [];
+    const scan = { ...this.#createScan(clientId, entry.owner, 'cancelled', () => backlog), retained };
     const problem = this.#obstacleOf(await this.#dropAll(scan, 'all'), entry, clientId);
     if (problem === undefined) this.#options.devices.noteDropped(clientId, scan.client.dropped);
-    return problem ?? scan.waitingCount;
+    return problem ?? { cancelled: scan.waitingCount, retained };
   }
 
   /**
@@ -254,7 +268,7 @@ export class EndedSessions {
 
   /** Returns whether every message was dropped. @param proceeds is asked before each message */
   async #run(scan: Scan, part: ScanPart, proceeds: () => boolean | Promise<boolean>): Promise<boolean> {
-    const { hub, queues, outcomes } = this.#options;
+    const { hub, queues, outcomes, forecasts } = this.#options;
     const { client, reason } = scan;
     const drop = async (
       {
@@ -290,10 +304,18 @@ export class EndedSessions {
       const isInPart = ({ message }: QueuedMessage) =>
         part === 'all' || (message.receiptId !== undefined) === (part === 'requests');
       client.replayEnds = undefined;
-      const forecast = (await backlog.loadForecast?.()) ?? (({ verdict }) => verdict);
+      const loaded = await backlog.loadForecast?.();
+      const forecast: Forecast = loaded ?? (({ verdict }) => verdict);
+      const spares = (item: QueuedMessage, held?: HeldCommand): boolean => {
+        if (!scan.retained || !loaded || !forecasts.isRetainedCommand(item)) return false;
+        const unsent = { wasSent: false, isUnrepeatable: false, sends: 0, waits: 0 };
+        scan.retained.push(held ?? { ...positionOfOrigin(item.origin), ...unsent });
+        return true;
+      };
       const dropHeld = async (item: QueuedMessage, command: HeldCommand) => {
         if (!isInPart(item)) return proceeds();
         const verdict = item.message.remainingMs <= 0 ? 'expired' : forecast(item);
+        if (verdict === 'send' && !command.wasSent && spares(item, command)) return proceeds();
         if (verdict === 'send' && !command.wasSent) scan.waitingCount++;
         return drop({ ...item, verdict }, command.wasSent ? { wantsReceipt: true } : undefined);
       };
@@ -304,6 +326,7 @@ export class EndedSessions {
         if (backlog.keeps !== undefined) await yieldIfDue('backlog', client.owner);
         if (!isInPart(item) || backlog.keeps?.(item)) return proceeds();
         const verdict = forecast(item);
+        if (verdict === 'send' && spares(item)) return proceeds();
         if (verdict === 'send' || verdict === 'not-authorized') scan.waitingCount++;
         return drop({ ...item, verdict });
       };

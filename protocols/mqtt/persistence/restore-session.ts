@@ -38,7 +38,9 @@ export function restoreSession(
   const skippedIds = session.writesReceipts
     ? SKIPPED_IDS_MIN + options.hub.random.below(2 * SKIPPED_IDS_MIN)
     : 0;
-  session.inFlight.restore(delivery.inFlight, (delivery.lastPacketId + skippedIds) & 0xffff);
+  // A stand-in has only its own messages in flight, and keeps their packet IDs.
+  if (session.inFlight.size === 0)
+    session.inFlight.restore(delivery.inFlight, (delivery.lastPacketId + skippedIds) & 0xffff);
   session.lostToRetention = delivery.lostToRetention ?? 0;
   session.hasUnknownLoss = delivery.hasUnknownLoss === true;
   session.perClient.hasUnknownSkips = delivery.hasUnreportedSkips === true;

@@ -25,6 +25,8 @@ export interface ConnectFields {
   readonly protocol?: string | undefined;
   /** Whether `mqtt.keep_commands` applies.  */
   readonly keepsCommands?: boolean | undefined;
+  /** The connection has an empty client ID, and asks for its device's queue; see handlers/stand-in.ts. */
+  readonly isStandIn?: boolean | undefined;
   /** Set by {@link resumingQueue}. */
   readonly isQueueOnly?: boolean | undefined;
 }
@@ -77,7 +79,7 @@ export function planConnect({ clean, expirySeconds }: ConnectFields, hasSession:
  * still resume it once it has been given credentials.
  */
 export function connectedSession(
-  { principal, expirySeconds, will, isQueueOnly }: ConnectFields,
+  { principal, expirySeconds, will, isQueueOnly, isStandIn }: ConnectFields,
   resumed: StoredSession | undefined,
   sessionNumber: number,
   isAccessEnforced: boolean,
@@ -91,6 +93,7 @@ export function connectedSession(
       isPrepared: true,
       wasPrepared: true,
       ...(isQueueOnly && { isQueueOnly }),
+      ...(isStandIn && { hasOnlyStandIns: true }),
       ...(!isUnused(resumed) && { hasConnected: true }),
     };
   return resumed?.wasPrepared ? { ...session, wasPrepared: true } : session;

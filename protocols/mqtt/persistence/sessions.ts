@@ -77,6 +77,8 @@ export interface Attachment {
   restore(session: Session, records: StoredRecords | undefined): void;
   /** Returns a promise if a publish must wait, because another connection may have taken the client ID. */
   confirmHolder?(): Promise<void> | undefined;
+  /** Gives the client ID to another connection. Returns whether this one can stay open. */
+  giveWay?(): boolean;
   /** Stores the session's final state, and publishes, schedules or discards its will. */
   release(keepsWill: boolean, publishes?: PublishFlow, departure?: Departure): void;
 }

@@ -2,8 +2,10 @@
 
 import { ANONYMOUS, extendPrincipal } from '../../access/principals.ts';
 import type { Access, Hub, Principal, UserAdmin } from '../../port/index.ts';
-import { notAuthorized, unavailableError } from '../errors.ts';
+import { MqttError, notAuthorized, unavailableError } from '../errors.ts';
 import { isOwnedBy } from '../persistence/session-rules.ts';
+import { REASON } from '../reason-codes.ts';
+import { isUnused, type StoredSession } from '../state-records/session-records.ts';
 
 /**
  * @param owner undefined if there is no session, or if it was stored while security was disabled
@@ -17,6 +19,12 @@ export function checkOwner(
   if (!access.enforced || owner === undefined || isOwnedBy(owner, principal)) return;
   access.denied(principal, 'alter', 'mqtt', `$session/${principal.clientId}`);
   throw notAuthorized('The client ID belongs to another user');
+}
+
+/** @throws MqttError unless a connection with an empty client ID may take this session of its device. */
+export function checkStandIn(session: StoredSession | undefined): void {
+  if (isUnused(session) || session?.hasOnlyStandIns) return;
+  throw new MqttError('client-id', REASON.CLIENT_IDENTIFIER_NOT_VALID, 'The device uses its own client ID');
 }
 
 /**

@@ -160,7 +160,8 @@ const RESUME_DELAY_MS = 2; // gives half of the in-flight window time to become 
 const clientIdSlabs = new Slabs();
 
 export class Session implements Recipient {
-  readonly clientId: string;
+  /** Only {@link rename} changes it. */
+  clientId: string;
   readonly clientIdBytes: Buffer;
   readonly version: Version;
   readonly principal: Principal;
@@ -368,6 +369,13 @@ export class Session implements Recipient {
       if (awaited !== 'pubcomp' && !mayBeJob && !this.shared?.leases.has(packetId))
         this.#outcomes.record(this, 'disconnected', undefined, undefined, packetId);
     }
+  }
+
+  /** The client's own messages keep `clientIdBytes`, which is the ID that it knows. */
+  rename(clientId: string): void {
+    this.#outcomes.recent.forgetPacketIds(this);
+    this.blockSerial = 0;
+    this.clientId = clientId;
   }
 
   close(): void {

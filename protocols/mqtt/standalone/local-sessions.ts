@@ -30,7 +30,7 @@ import type {
 } from '../persistence/sessions.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
-import { checkOwner, inheritsSession } from '../security/session-owner.ts';
+import { checkOwner, checkStandIn, inheritsSession } from '../security/session-owner.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import {
@@ -144,7 +144,7 @@ export class LocalSessions implements Sessions {
     const mayStore = will !== undefined || request.keepsCommands === true;
     const needsState = expirySeconds > 0 || (mayStore && this.store.isServing(clientId));
     const isBusy = this.#operations.pending.has(clientId) || this.#finalWrites.has(clientId);
-    if (!needsState && !isBusy && !this.store.index.has(clientId)) {
+    if (!needsState && !isBusy && !request.isStandIn && !this.store.index.has(clientId)) {
       this.#takeOver(request);
       if (!this.wills.isDue(clientId))
         return request.checkConnack() ? { attachment: this.#attach(request), isResumed: false } : undefined;
@@ -264,6 +264,7 @@ export class LocalSessions implements Sessions {
     let request = received;
     const { client, clientId, principal, will } = request;
     const { wills } = this;
+    if (request.isStandIn) checkStandIn(await this.storeOf(clientId)?.readSession(clientId));
     if (!this.store.isServing(clientId)) throw unavailableError('Session state is unavailable');
     this.#takeOver(request);
     await this.#finalWrites.get(clientId);
@@ -520,7 +521,7 @@ export class LocalSessions implements Sessions {
   async #end(
     clientId: string,
     reason: EndReason,
-    keepsQueue = reason === 'session-expired',
+    keepsQueue = reason !== 'clean-start',
   ): Promise<AppendRejected | undefined> {
     this.#assertDetached(clientId);
     this.#indexUnstored(clientId);

@@ -84,6 +84,8 @@ export interface StoredSession {
   readonly isQueueOnly?: boolean | undefined;
   /** The device had connected before the session became `isPrepared`. */
   readonly hasConnected?: boolean | undefined;
+  /** Every connection so far had an empty client ID. Release 0.10.0 ignores this. */
+  readonly hasOnlyStandIns?: boolean | undefined;
 }
 
 /** Whether no client knows of the session, which has no connection. */
@@ -150,6 +152,7 @@ const FLAG = {
   WAS_PREPARED: 16,
   QUEUE_ONLY: 32,
   HAS_CONNECTED: 64,
+  ONLY_STAND_INS: 128,
 } as const;
 
 export function encodeSession(session: StoredSession): Buffer {
@@ -163,7 +166,8 @@ export function encodeSession(session: StoredSession): Buffer {
       (session.isPrepared ? FLAG.PREPARED : 0) |
       (session.wasPrepared ? FLAG.WAS_PREPARED : 0) |
       (session.isQueueOnly ? FLAG.QUEUE_ONLY : 0) |
-      (session.hasConnected ? FLAG.HAS_CONNECTED : 0),
+      (session.hasConnected ? FLAG.HAS_CONNECTED : 0) |
+      (session.hasOnlyStandIns ? FLAG.ONLY_STAND_INS : 0),
   );
   writer.integer(session.sessionNumber);
   writer.integer(session.expirySeconds);
@@ -211,6 +215,7 @@ type SessionHead = Pick<StoredSession, 'sessionNumber' | 'expirySeconds' | 'disc
   readonly wasPrepared: boolean;
   readonly isQueueOnly: boolean;
   readonly hasConnected: boolean;
+  readonly hasOnlyStandIns: boolean;
 };
 
 /** `subscriptions` is defined only for version 1 records, which embed them. */
@@ -236,6 +241,7 @@ export function decodeSession(value: Buffer): {
           ...(wasPrepared && { wasPrepared }),
           ...(head.isQueueOnly && { isQueueOnly: true }),
           ...(head.hasConnected && { hasConnected: true }),
+          ...(head.hasOnlyStandIns && { hasOnlyStandIns: true }),
         };
   if (version > 1) return { session, subscriptions: undefined };
   return { session, subscriptions: readList(parser, 4, () => readSubscription(parser)) };
@@ -290,6 +296,7 @@ function readHead(parser: RecordParser): SessionHead {
     wasPrepared: (flags & FLAG.WAS_PREPARED) !== 0,
     isQueueOnly: (flags & FLAG.QUEUE_ONLY) !== 0,
     hasConnected: (flags & FLAG.HAS_CONNECTED) !== 0,
+    hasOnlyStandIns: (flags & FLAG.ONLY_STAND_INS) !== 0,
   };
 }
 

@@ -19,6 +19,7 @@ import type { CommandWriter } from './command-writer.ts';
 import { countExpired } from './expired.ts';
 import { findCommand } from './find-command.ts';
 import { LogScanner, requireCurrent } from './log-scan.ts';
+import { countLateMembers } from './missed.ts';
 import { ReceiptReader, receiptsPartition } from './receipt-reader.ts';
 import { isDevice, mayFollow, maySend, recipientsOf, unknownTarget } from './recipients.ts';
 import { type CommandStatus, MISSING_DEFAULT, type NewCommandBody } from './schemas.ts';
@@ -150,18 +151,19 @@ export class CommandRequest {
     const tally = new Tally(command, names);
     const reader = new ReceiptReader(hub, scanner, command, tally, receiptsStart);
     await reader.read(waitMs, this.#cancellation.signal);
-    const expiresAtMs = await countExpired(
-      this.#target,
-      command,
-      to,
-      tally,
-      reader,
-      this.#cancellation.signal,
-    );
+    const inquiry = { target: this.#target, command, to, tally, reader, signal: this.#cancellation.signal };
+    await countLateMembers(inquiry);
+    const expiresAtMs = await countExpired(inquiry);
     // The rules may have changed during the wait.
     if (!mayFollow(hub, principal, command))
       throw auditDenial(hub.access, principal, 'write', 'mqtt', command.mqttTopic);
-    const { arrivalStamp: _stamp, sender: _sender, isExemptFromLifetime: _exempt, ...fields } = command;
+    const {
+      arrivalStamp: _stamp,
+      sender: _sender,
+      isExemptFromLifetime: _exempt,
+      isRetained: _retained,
+      ...fields
+    } = command;
     return {
       ...fields,
       expiresAtMs,

@@ -1,15 +1,9 @@
 // Counts a command as dropped for the devices that were offline when it expired. Their receipts follow only when they return.
-import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { messageAgeMs } from '../../../storage/base/wall-time.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { isGroup } from './addresses.ts';
-import type { ReceiptReader } from './receipt-reader.ts';
+import { canExamine, countMissed, type Inquiry } from './missed.ts';
 import { arrivalMsOf, type StoredCommand } from './stored-command.ts';
-import type { Tally } from './tally.ts';
-
-/** Each waiting device costs a read of its session, in a cluster on another node. */
-const WAITING_DEVICES_MAX = 1000;
-const DEVICES_PER_STEP = 16;
 
 interface Expiry {
   /** The time after which the command is not sent, if that is the same for all devices. */
@@ -22,42 +16,21 @@ interface Expiry {
 }
 
 /** Returns the time after which the command is not sent, if there is one. */
-export async function countExpired(
-  target: AdminTarget,
-  command: StoredCommand,
-  to: string,
-  tally: Tally,
-  reader: ReceiptReader,
-  signal: AbortSignal,
-): Promise<number | null> {
+export async function countExpired(inquiry: Inquiry): Promise<number | null> {
+  const { target, command, to } = inquiry;
   const { messaging } = target;
   const expiry = await expiryOf(target, command, to);
   let expiresAtMs = expiry?.atMs ?? null;
-  if (expiry === undefined || messaging === undefined) return expiresAtMs;
-  if (reader.isPartial || tally.counts.waiting === 0 || tally.counts.waiting > WAITING_DEVICES_MAX)
-    return expiresAtMs;
+  if (expiry === undefined || messaging === undefined || !canExamine(inquiry)) return expiresAtMs;
   // This comes first, so that it applies to a device that connects after it was found offline.
   if (!(await expiry.hasCome())) return expiresAtMs;
-  const names = tally.missingNames().filter((name) => tally.isWaiting(name));
-  const missed: string[] = [];
-  for (let start = 0; start < names.length && !signal.aborted; start += DEVICES_PER_STEP) {
-    await yieldIfDue('queries');
-    await Promise.all(
-      names.slice(start, start + DEVICES_PER_STEP).map(async (name) => {
-        const device = await messaging.devices.read(name).catch(() => undefined);
-        if (device === undefined || device.connected || device.inflight !== 0) return;
-        if (!(await expiry.spares?.(name).catch(() => true))) missed.push(name);
-        else if (!isGroup(to)) expiresAtMs = null;
-      }),
-    );
-  }
-  if (missed.length === 0) return expiresAtMs;
-  // A device may have acknowledged the command and disconnected since the receipts were read.
-  await reader.read(0, signal);
-  if (reader.isPartial || messaging.devices.receiptProblem() !== undefined) return expiresAtMs;
-  for (const clientId of missed)
-    if (tally.isWaiting(clientId))
-      tally.add({ ...command, clientId, outcome: 'dropped', reason: 'expired' }, expiry.sinceMs());
+  await countMissed(inquiry, 'expired', expiry.sinceMs(), async (name) => {
+    const device = await messaging.devices.read(name);
+    if (device === undefined || device.connected || device.inflight !== 0) return false;
+    if (!(await expiry.spares?.(name).catch(() => true))) return true;
+    if (!isGroup(to)) expiresAtMs = null;
+    return false;
+  });
   return expiresAtMs;
 }
 

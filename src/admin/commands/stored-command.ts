@@ -18,6 +18,7 @@ export interface StoredCommand {
   readonly expiresAtMs: number | null;
   /** It is retained or was published at QoS 0, so no lifetime applies. */
   readonly isExemptFromLifetime?: boolean;
+  readonly isRetained?: boolean;
   /** 0 if it is not known. */
   readonly arrivalStamp: number;
 }
@@ -56,6 +57,7 @@ export function readCommand(
     timestampMs,
     expiresAtMs,
     isExemptFromLifetime: retain || qos === 0,
+    isRetained: retain,
     arrivalStamp,
   };
 }

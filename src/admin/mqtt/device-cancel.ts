@@ -14,6 +14,9 @@ const resultSchema = z
     alreadySent: count.meta({
       description: 'Unacknowledged messages, which the device may have. They are not sent again.',
     }),
+    retained: count.optional().meta({
+      description: "An added device's retained commands, which still arrive. Absent if there is none.",
+    }),
   })
   .meta({ id: 'MqttCancellation', description: 'The messages that were dropped.' });
 
@@ -35,7 +38,8 @@ export function deviceCancelRoute(server: HttpServer, target: AdminTarget): void
       if (result.refused === 'no-session') throw sessionNotFoundError(clientId);
       if (result.refused === 'unavailable')
         throw new AdminError('not_ready', `the messages may still be queued: ${result.message}`);
-      return { clientId, cancelled: result.cancelled, alreadySent: result.alreadySent };
+      const { cancelled, alreadySent, retained } = result;
+      return { clientId, cancelled, alreadySent, retained };
     },
   });
 }

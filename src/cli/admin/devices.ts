@@ -65,6 +65,7 @@ interface Delivery {
 interface Cancellation {
   readonly cancelled: number;
   readonly alreadySent: number;
+  readonly retained?: number;
 }
 
 type ListOptions = AdminOptions & Partial<Record<'search' | 'byUser' | 'address' | 'state' | 'sort', string>>;
@@ -201,13 +202,14 @@ export function addDeviceCommands(cli: CommandLine): Command {
   return devices;
 }
 
-function formatCancellation({ cancelled, alreadySent }: Cancellation): string {
+function formatCancellation({ cancelled, alreadySent, retained = 0 }: Cancellation): string {
   const note = alreadySent > 0 ? ' (the device may still act on them; they are not sent again)' : '';
-  const retained =
-    cancelled + alreadySent > 0
+  const kept = retained > 0 ? `Retained, and not cancelled: ${retained}\n` : '';
+  const hint =
+    cancelled + alreadySent + retained > 0
       ? 'A retained message still arrives at each subscription. To remove one, run polylog retained clear TOPIC.\n'
       : '';
-  return `Queued messages cancelled: ${cancelled}\nAlready sent, and not acknowledged: ${alreadySent}${note}\n${retained}`;
+  return `Queued messages cancelled: ${cancelled}\nAlready sent, and not acknowledged: ${alreadySent}${note}\n${kept}${hint}`;
 }
 
 async function printMessages(

@@ -6,6 +6,7 @@ import { Form } from '../ui/form.tsx';
 interface Cancellation {
   cancelled: number;
   alreadySent: number;
+  retained?: number;
 }
 
 export function CancelMessages({ clientId }: { clientId: string }) {
@@ -31,6 +32,8 @@ function CancelForm({ clientId, onClose }: { clientId: string; onClose(): void }
         Queued messages cancelled: {result.cancelled}. Already sent, and not acknowledged:{' '}
         {result.alreadySent}.
         {result.alreadySent > 0 && ' The device may still act on those. They are not sent again.'}
+        {result.retained &&
+          ` Retained, and not cancelled: ${result.retained}. To stop those, clear their retained messages.`}
       </p>
     </Form>
   );

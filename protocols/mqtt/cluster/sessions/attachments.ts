@@ -89,7 +89,7 @@ export class Attachments implements AttachmentHost {
 
   /** Obtains the client ID from its coordinator. */
   async connect(request: ConnectRequest): Promise<Grant | undefined> {
-    const { client, clientId, principal, clean, expirySeconds, protocol, keepsCommands } = request;
+    const { client, clientId, principal, clean, expirySeconds, protocol, keepsCommands, isStandIn } = request;
     if (!request.checkConnack()) return undefined;
     if (this.#multiNode.operations.isDrained && !isLocalBridge(principal)) throw unavailableError(DRAINED);
     const attachment = new ClusterAttachment(this, client, clientId);
@@ -105,6 +105,7 @@ export class Attachments implements AttachmentHost {
         clean,
         protocol,
         ...(keepsCommands && { keepsCommands }),
+        ...(isStandIn && { isStandIn }),
         will: this.#allowedWill(request),
       };
       // Leaves time to send a refusal before the CONNECT timeout closes the connection.

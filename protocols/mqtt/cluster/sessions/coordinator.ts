@@ -18,7 +18,12 @@ import {
   type StoredRecords,
 } from '../../persistence/session-store.ts';
 import { SessionTimers } from '../../persistence/session-timers.ts';
-import { checkOwner, hasCurrentGeneration, inheritsSession } from '../../security/session-owner.ts';
+import {
+  checkOwner,
+  checkStandIn,
+  hasCurrentGeneration,
+  inheritsSession,
+} from '../../security/session-owner.ts';
 import { encodeHolder, type Holder } from '../../state-records/holder-record.ts';
 import {
   isQueue,
@@ -212,6 +217,7 @@ export class Coordinator {
       checkOwner(this.#options.hub.access, principal, holder?.user);
       checkOwner(this.#options.hub.access, principal, owner);
     }
+    if (request.isStandIn) checkStandIn(await store.readSession(clientId));
     if (holder !== undefined) return holder;
     const queue = request.keepsCommands ? await this.#openQueue(request) : undefined;
     if (queue !== undefined) return this.#connect(resumingQueue(request), from, queue);

@@ -74,7 +74,7 @@ export class OfflineSessions {
     clientId: string,
     reason: EndReason,
     trigger: WillTrigger = 'request',
-    keepsQueue = reason === 'session-expired',
+    keepsQueue = reason !== 'clean-start',
   ): Promise<void> {
     const { store } = this.#state;
     if (!store.index.has(clientId)) return;

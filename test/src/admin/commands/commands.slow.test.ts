@@ -8,7 +8,6 @@ import { ConcurrencyLimit } from '../../../../src/admin/http/request-limits.ts';
 import { SkippingClock } from '../../../helpers/clocks.ts';
 import { startHub } from '../../../helpers/hub.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
-import { subscribe } from '../../../helpers/mqtt-operations.ts';
 import { captureCommand } from '../../cli/run-command.ts';
 import {
   addDevices,
@@ -206,8 +205,8 @@ describe('polylog devices send', () => {
 describe('receipts', () => {
   it('ignores another subscriber, and an earlier command with the same ID', async () => {
     const device = await online('quiet');
-    const logger = await connectDevice(node, 'admin');
-    await subscribe(logger, 'commands/#');
+    // Only an added device causes receipts for another.
+    const logger = await online('logger', 'quiet');
     const receipts = hub.topics.get('receipts')!.partitions[hub.partitionFor(Buffer.from('again'), 2)]!;
     const earlier = receipts.highWatermark;
     const first = send(node, 'quiet', { id: 'again', ...WAIT });

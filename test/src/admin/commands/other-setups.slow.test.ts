@@ -32,7 +32,7 @@ it('reports a command at QoS 0 as sent', async () => {
   const { node, pump } = await hubWithPump(RECEIPTS);
   await subscribe(pump, { topic: 'commands/pump/#', qos: 0 });
   expect(await send(node, 'pump', { waitMs: 20_000 })).toMatchObject({
-    state: 'delivered',
+    state: 'sent',
     receipt: { outcome: 'sent' },
   });
 });
