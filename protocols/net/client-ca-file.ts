@@ -32,6 +32,7 @@ export function caFileView(options: TlsOptions, { chains }: TlsFiles): CaFileVie
   return {
     file,
     certificateFile: options.cert,
+    pem: authorities.join(''),
     hasIssuer: chains.every((chain) => leadsTo(chain, authorities)),
     isForClientCertificates: file === options.ca && !hasLocalCa,
   };

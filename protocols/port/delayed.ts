@@ -106,6 +106,8 @@ export interface DelayedQuery {
   readonly after: string | undefined;
   readonly limit: number;
   matches(view: DelayedView): boolean;
+  /** Called for each listed message, so that a page need not hold the payloads. */
+  onPayload?(id: string, payload: Buffer | null): void;
 }
 
 /** The queue has one partition. Its leader delivers the messages, and alone can describe, list and cancel them. */

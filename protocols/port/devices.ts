@@ -28,8 +28,9 @@ export type DisconnectReason =
  * - `flapping`: it lost several connections in the last minutes.
  * - `duplicate-id`: its connections keep taking each other over.
  * - `refused`: it is offline, and its last CONNECT was refused.
+ * - `denied`: it is in {@link DeviceQuery.denied}.
  */
-export type DeviceWarning = 'flapping' | 'duplicate-id' | 'refused';
+export type DeviceWarning = 'flapping' | 'duplicate-id' | 'refused' | 'denied';
 
 export interface DeviceOrigin {
   /** Undefined for an anonymous client. */
@@ -96,9 +97,13 @@ export interface LastPublished {
   readonly topicId: string;
   readonly partition: number;
   readonly offset: number;
+  /** Undefined if it is very long. */
+  readonly mqttTopic?: string | undefined;
 }
 
 export interface DeviceDetail extends DeviceView {
+  /** The start of the `published` and `delivered` counts, if it is known. */
+  readonly countedSinceMs: number | undefined;
   /** Undefined while offline. */
   readonly keepaliveSeconds: number | undefined;
   /** Undefined unless an offline session will expire. */
@@ -183,6 +188,8 @@ export interface DeviceQuery {
     | DeviceWarning
     | undefined;
   readonly sort: DeviceOrder;
+  /** The client IDs with a denied request. The node of the connection knows them, and need not be the coordinator. */
+  readonly denied?: ReadonlySet<string> | undefined;
 }
 
 export interface DevicePage {

@@ -111,6 +111,8 @@ export interface AuthorityExpiry {
 export interface CaFileView {
   readonly file: string;
   readonly certificateFile: string;
+  /** The file's certificates, without any other content. */
+  readonly pem: string;
   /** The listener's certificates lead to a CA in the file. */
   readonly hasIssuer: boolean;
   /** The file is the listener's `tls.ca`, and has no CA from `polylog init`. */

@@ -199,6 +199,8 @@ export interface SecurityError {
     | 'limit'
     | 'storage';
   readonly message: string;
+  /** The argument that is at fault. */
+  readonly field?: string;
 }
 
 /**

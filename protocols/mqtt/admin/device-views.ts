@@ -78,6 +78,7 @@ export async function readDeviceDetail(
   const expiresAtMs = record?.isConnected ? undefined : sessions.summaryOf(clientId)?.expiresAtMs;
   return {
     ...toDeviceView(device, live, queue, hub.clock.now()),
+    countedSinceMs: record?.countedSinceMs,
     keepaliveSeconds: undefined,
     inflight: stored?.inflight ?? 0,
     subscriptions: storedSubscriptions(clientId, stored?.subscriptions ?? []),

@@ -84,6 +84,7 @@ export function createDeviceAdmin(
       flapping: 0,
       'duplicate-id': 0,
       refused: 0,
+      denied: 0,
     };
     const selected: KnownDevice[] = [];
     let transient = 0;
@@ -91,7 +92,7 @@ export function createDeviceAdmin(
       if (index % DEVICES_PER_CHECK === 0) await yieldIfDue('queries');
       const device = find(clientId);
       if (device === undefined) continue;
-      const warnings = device.record?.warnings(nowMs) ?? [];
+      const warnings = withDenial(device.record?.warnings(nowMs) ?? [], clientId, query);
       for (const warning of warnings) totals[warning]++;
       // A removed device may keep trying to connect. It is then listed only among the refused ones.
       const isRemoved = device.removedAtMs !== undefined && !device.record?.isConnected;
@@ -141,11 +142,15 @@ export function createDeviceAdmin(
     const pageIds = [...new Set([...top, ...firstNames.sorted()])].slice(0, query.limit);
     const live = await directory.live({ clientIds: pageIds.filter((id) => records.get(id)?.isConnected) });
     const liveById = new Map(live.map((device) => [device.clientId, device]));
-    const items = await mapConcurrently(
+    const views = await mapConcurrently(
       pageIds.flatMap((clientId) => find(clientId) ?? []),
       READ_CONCURRENCY,
       (device) => readDeviceView(context, sizes, device, liveById.get(device.clientId), refresh),
     );
+    const items = views.map((view) => ({
+      ...view,
+      warnings: withDenial(view.warnings, view.clientId, query),
+    }));
     return {
       items,
       hasMore: query.sort === 'name' && selected.length > query.limit,
@@ -195,6 +200,14 @@ export function createDeviceAdmin(
     receiptProblem: () => context.outcomes.receiptProblem,
     deliveries: (clientId, caller) => listDeliveries(context, clientId, caller),
   };
+}
+
+function withDenial(
+  warnings: readonly DeviceWarning[],
+  clientId: string,
+  { denied }: DeviceQuery,
+): readonly DeviceWarning[] {
+  return denied?.has(clientId) ? [...warnings, 'denied'] : warnings;
 }
 
 function stateOf(device: KnownDevice, warnings: readonly DeviceWarning[]) {

@@ -40,11 +40,18 @@ export function userOf(principal: Pick<Principal, 'name'> | undefined): string |
 }
 
 export function activityOf(session: Session, lastSeenMs: number): Activity {
-  const { published, delivered, dropped, lastPublishedTo: last } = session;
+  const {
+    published,
+    delivered,
+    dropped,
+    lastPublishedTo: last,
+    lastPublishedTopic: mqttTopic = '',
+  } = session;
   const lastPublished = last && {
     topicId: last.topicId,
     partition: last.partition,
     offset: last.logEndOffset,
+    mqttTopic: mqttTopic.length <= TEXT_LENGTH_MAX ? mqttTopic || undefined : undefined,
   };
   return { lastSeenMs, published, delivered, dropped, lastPublished };
 }

@@ -32,6 +32,8 @@ export class DeviceRecord {
   published = 0;
   delivered = 0;
   dropped = 0;
+  /** The start of `published` and `delivered`. */
+  countedSinceMs: number | undefined;
   lastSeenMs: number | undefined;
   lastPublished: LastPublished | undefined;
   /** Counts per bucket, newest first. */
@@ -57,8 +59,20 @@ export class DeviceRecord {
       dropped,
       lastSeenMs,
       lastPublished,
+      countedSinceMs,
     } = this;
-    return connection && { connection, connects, published, delivered, dropped, lastSeenMs, lastPublished };
+    return (
+      connection && {
+        connection,
+        connects,
+        published,
+        delivered,
+        dropped,
+        lastSeenMs,
+        lastPublished,
+        countedSinceMs,
+      }
+    );
   }
 
   restore({
@@ -69,15 +83,17 @@ export class DeviceRecord {
     dropped,
     lastSeenMs,
     lastPublished,
+    countedSinceMs,
   }: DeviceState): void {
     const { disconnectedAtMs, disconnectReason: reason, disconnectDetail: detail } = connection;
     this.connections = [toConnection(connection, disconnectedAtMs, reason && { reason, detail })];
     Object.assign(this, { connectCount: connects, published, delivered, dropped, lastSeenMs, lastPublished });
+    this.countedSinceMs = countedSinceMs;
   }
 
   /** Estimated memory, without the client ID. */
   get bytes(): number {
-    let bytes = RECORD_BYTES;
+    let bytes = RECORD_BYTES + 2 * (this.lastPublished?.mqttTopic?.length ?? 0);
     for (const { user = '', disconnectDetail = '' } of this.connections)
       bytes += EVENT_BYTES + 2 * (user.length + disconnectDetail.length);
     for (const { user = '', reason } of this.refusals)
@@ -87,6 +103,7 @@ export class DeviceRecord {
 
   connect(arrival: Arrival, nowMs: number): void {
     if (this.connectCount++ > 0) this.#countReconnect(nowMs);
+    else this.countedSinceMs = arrival.connectedAtMs ?? nowMs;
     this.connections = this.connections.slice(0, CONNECTIONS_MAX - 1).toSpliced(0, 0, toConnection(arrival));
   }
 
@@ -94,6 +111,10 @@ export class DeviceRecord {
     const { activity, atMs = nowMs } = departure;
     this.connections = this.connections.with(0, toConnection(this.connections[0]!, atMs, departure));
     this.lastSeenMs = activity?.lastSeenMs ?? atMs;
+    if (departure.reason === 'hub-restarted' || departure.reason === 'node-lost') {
+      // The counts of this connection were lost with its process, so the totals would cover no known period.
+      Object.assign(this, { published: 0, delivered: 0, countedSinceMs: nowMs });
+    }
     if (activity === undefined) return;
     this.published += activity.published;
     this.delivered += activity.delivered;

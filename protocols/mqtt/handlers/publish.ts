@@ -146,6 +146,7 @@ function store(client: ConnectedClient, publish: Publish, namedRoute: Route): Ha
   if (record.offset >= 0) {
     const { session, context } = client;
     session.lastPublishedTo = partition;
+    session.lastPublishedTopic = route.mqttTopic;
     context.hub.quotas.noteWrite(session.principal, session.clientId, end - start + record.attributes.length);
   }
   countAppend(client, publish, partition);

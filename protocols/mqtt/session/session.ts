@@ -196,6 +196,7 @@ export class Session implements Recipient {
   hasUnknownLoss = false;
   /** The partition of the client's last publish. */
   lastPublishedTo: Partition | undefined;
+  lastPublishedTopic: string | undefined;
   /** Set while retained messages are due. */
   retained: RetainedSender | undefined;
   shared: SharedListener | undefined;

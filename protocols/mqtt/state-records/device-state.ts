@@ -10,6 +10,7 @@ const VERSION = 1;
 
 export interface DeviceState extends Omit<DeviceCounters, 'refusals'> {
   readonly connection: DeviceConnection;
+  readonly countedSinceMs?: number | undefined;
   readonly lastSeenMs: number | undefined;
   readonly lastPublished: LastPublished | undefined;
 }

@@ -1,4 +1,5 @@
 // Routes for cookie logins.
+import { randomUUID } from 'node:crypto';
 import * as z from 'zod';
 import type { HttpServer } from '../http/http-server.ts';
 import { errorResponses, milliseconds, roleSchema } from '../http/schemas.ts';
@@ -26,10 +27,14 @@ const sessionSchema = z
       .nullable()
       .meta({ description: 'Send as X-CSRF-Token with each write of a cookie session.' }),
     expiresAtMs: milliseconds.nullable(),
+    instanceId: z
+      .string()
+      .meta({ description: 'Changes with each restart, which ends all cookie sessions.' }),
   })
   .meta({ id: 'Session', description: "The caller's identity." });
 
 export function authRoutes(server: HttpServer, { hub }: AdminTarget, auth: HttpAuthenticator): void {
+  const instanceId = randomUUID();
   const describe = (caller: Caller | undefined): z.output<typeof sessionSchema> => ({
     security: auth.isEnforced,
     mechanisms: [...auth.mechanisms],
@@ -38,6 +43,7 @@ export function authRoutes(server: HttpServer, { hub }: AdminTarget, auth: HttpA
     role: (caller && hub.users.get(caller.login.principal.name)?.role) ?? null,
     csrfToken: caller?.session?.csrfToken ?? null,
     expiresAtMs: caller?.login.expiresAtMs === undefined ? null : Math.floor(caller.login.expiresAtMs),
+    instanceId,
   });
   const config = { role: 'anyone', errorCodes: ['unauthorized', 'forbidden', 'too_many_requests'] } as const;
 

@@ -5,6 +5,7 @@ import type { Peers } from '../../../protocols/port/index.ts';
 import { AdminError, type ErrorBody, errorBody } from '../http/errors.ts';
 import { askOtherNodes, refreshMetadata, refreshView } from '../http/nodes.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { DENIED_CLIENTS_METHOD, deniedClients } from '../security/denials.ts';
 import { LEADER_REPORTS_METHOD, localReports } from '../topics/leader-reports.ts';
 import { isScoped, type OnAllNodes, PLACEMENTS } from './placement.ts';
 
@@ -52,6 +53,7 @@ export class ClusterRouter {
         this.#runPart(call).catch((error) => void this.#report(call, error)),
       ),
       peers.handle(LEADER_REPORTS_METHOD, (topicIds: string[]) => localReports(target.hub, topicIds)),
+      peers.handle(DENIED_CLIENTS_METHOD, () => deniedClients(target.hub)),
     ];
   }
 

@@ -22,6 +22,7 @@ import { LogScanner, requireCurrent } from './log-scan.ts';
 import { countLateMembers } from './missed.ts';
 import { ReceiptReader, receiptsPartition } from './receipt-reader.ts';
 import { isDevice, mayFollow, maySend, recipientsOf, unknownTarget } from './recipients.ts';
+import { partitionsOf } from './scan-newest.ts';
 import { type CommandStatus, MISSING_DEFAULT, type NewCommandBody } from './schemas.ts';
 import { arrivalMsOf, type StoredCommand } from './stored-command.ts';
 import { Tally } from './tally.ts';
@@ -101,7 +102,7 @@ export class CommandRequest {
     const filters = mqttTopic === undefined ? filtersOf(hub, to) : [mqttTopic];
     for (const filter of filters)
       requirePlainFilter(hub, filter, mqttTopic === undefined ? 'to' : 'mqttTopic');
-    const partitions = [...new Set(filters.flatMap((filter) => this.#partitionsOf(filter)))];
+    const partitions = partitionsOf(hub, filters);
     await requireCurrent(hub, partitions);
     const command = await findCommand(scanner, {
       id,
@@ -178,11 +179,5 @@ export class CommandRequest {
 
   #admitGroup(to: string): void {
     if (isGroup(to)) this.#releases.push(this.#limits.groupCommands.acquire(this.#principal));
-  }
-
-  /** All partitions of the filter's topics, because a producer may have chosen any. */
-  #partitionsOf(filter: string): Partition[] {
-    const { mapping, topics } = this.#target.hub;
-    return mapping.topicsFor(filter).flatMap(({ topic }) => topics.get(topic)?.partitions ?? []);
   }
 }

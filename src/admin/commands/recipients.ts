@@ -122,7 +122,7 @@ async function deviceNames(target: AdminTarget): Promise<string[]> {
     .map(({ clientId }) => clientId);
 }
 
-function groupNames({ rules }: Hub): string[] {
+export function groupNames({ rules }: Hub): string[] {
   const levels = rules.list().flatMap(({ kind, name }) => (kind === 'mqtt' ? name.split('/') : []));
   return [...new Set([ALL, ...levels.filter(isGroup)])];
 }

@@ -6,8 +6,9 @@ import { auditDenial, requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { encodeCursor, invalidCursorError, nameQuery, pageQuery, pageSchema } from '../http/paging.ts';
-import { count, errorResponses } from '../http/schemas.ts';
+import { booleanQuery, count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { type PayloadPreview, payloadPreviewSchema, previewOf } from '../mqtt/payload-preview.ts';
 
 const ID = /^[0-9a-f]{32}$/;
 
@@ -53,6 +54,9 @@ const messageSchema = z
     acceptedAtMs: count,
     dueMs: count,
     bytes: count.meta({ description: 'Stored size, which counts towards `delayed.user_size_max`.' }),
+    payload: payloadPreviewSchema
+      .optional()
+      .meta({ description: 'With `payloads`, unless the value is null.' }),
   })
   .meta({
     id: 'DelayedMessage',
@@ -107,6 +111,7 @@ export function delayedRoutes(server: HttpServer, target: AdminTarget): void {
         }),
         topic: z.string().max(65_535).optional().meta({ description: 'Only this target topic.' }),
         user: z.string().max(1024).optional().meta({ description: 'Only the messages of this user.' }),
+        payloads: booleanQuery('Adds the start of each payload.'),
       }),
       response: { 200: messagePage, ...errorResponses },
     },
@@ -119,8 +124,15 @@ export function delayedRoutes(server: HttpServer, target: AdminTarget): void {
         view.user === (query.user ?? view.user) &&
         view.topic.toLowerCase().includes(search) &&
         allows(target, principal, 'read', view);
-      const page = await servedQueue(target)?.list({ after, limit, matches }).catch(throwUnreadable);
-      return { items: page?.items ?? [], next: page?.next === undefined ? null : encodeCursor(page.next) };
+      const payloads = new Map<string, { payload: PayloadPreview }>();
+      const onPayload = (id: string, value: Buffer | null): void => {
+        if (query.payloads && value !== null) payloads.set(id, { payload: previewOf(value) });
+      };
+      const page = await servedQueue(target)
+        ?.list({ after, limit, matches, onPayload })
+        .catch(throwUnreadable);
+      const items = page?.items.map((view) => ({ ...view, ...payloads.get(view.id) })) ?? [];
+      return { items, next: page?.next === undefined ? null : encodeCursor(page.next) };
     },
   });
 
@@ -171,11 +183,11 @@ function allows(
   { hub, messaging }: AdminTarget,
   principal: Principal,
   operation: 'read' | 'write',
-  { protocol, topic }: DelayedView,
+  { protocol, topic, clientId, user }: DelayedView,
 ): boolean {
   if (!hub.access.enforced) return true;
   if (protocol === 'kafka') return hub.access.allows(principal, operation, 'topic', topic);
-  const mapping = messaging?.mappings.ofTopic(topic, '');
+  const mapping = messaging?.mappings.ofTopic(topic, clientId ?? '', user);
   return typeof mapping === 'object' && hub.access.allowsMqtt(principal, operation, topic, mapping.topic);
 }
 

@@ -7,7 +7,7 @@ function orNull<Schema extends z.ZodType>(schema: Schema, description?: string) 
   return schema.nullable().meta(description === undefined ? {} : { description });
 }
 
-export const WARNINGS = ['flapping', 'duplicate-id', 'refused'] as const;
+export const WARNINGS = ['flapping', 'duplicate-id', 'refused', 'denied'] as const;
 
 const originFields = {
   user: orNull(z.string(), 'Null for an anonymous client.'),
@@ -53,11 +53,14 @@ const itemSchema = z
     ),
     warnings: z.array(z.enum(WARNINGS)).meta({
       description:
-        '`flapping`: 3 connections were lost in 5 minutes. `duplicate-id`: 2 were taken over in 5 minutes. `refused`: it is offline, and its last CONNECT was refused.',
+        '`flapping`: 3 connections were lost in 5 minutes. `duplicate-id`: 2 were taken over in 5 minutes. `refused`: it is offline, and its last CONNECT was refused. `denied`: in the last hour it made a request that the access rules still deny.',
     }),
     counters: z
       .strictObject({ connects: count, refusals: count, published: count, delivered: count, dropped: count })
-      .meta({ description: 'Since the device entered the history, which a restart or failover clears.' }),
+      .meta({
+        description:
+          'Since the device entered the history. A crash of its node resets `published` and `delivered`.',
+      }),
   })
   .meta({ id: 'MqttDeviceSummary', description: 'A device with its current or last connection.' });
 
@@ -74,6 +77,7 @@ export const devicePageSchema = z
         flapping: count,
         'duplicate-id': count,
         refused: count,
+        denied: count,
       })
       .meta({ description: 'All devices by state and warning, whatever the filters.' }),
     // A node of 0.10.0 merges `totals`, and would refuse a new field there.
@@ -87,6 +91,8 @@ export const devicePageSchema = z
     }),
   })
   .meta({ id: 'MqttDevicePage', description: 'A page of devices.' });
+
+const filters = z.array(z.string());
 
 const denialSchema = z.strictObject({
   user: z.string(),
@@ -103,6 +109,11 @@ const denialSchema = z.strictObject({
 export const deviceSchema = z
   .strictObject({
     ...itemSchema.shape,
+    countedSinceMs: orNull(milliseconds, 'The start of `counters.published` and `counters.delivered`.'),
+    topics: z
+      .strictObject({ readings: filters, status: filters, commands: filters })
+      .optional()
+      .meta({ description: 'The topic filters of an added device. `commands` includes the broadcasts.' }),
     keepaliveSeconds: orNull(count, 'Null while offline.'),
     expiresAtMs: orNull(milliseconds, 'When the offline session expires.'),
     inflight: count.meta({ description: 'Unacknowledged outgoing QoS 1 and 2 messages.' }),

@@ -1,6 +1,7 @@
 // Routes that list and describe MQTT devices.
 import * as z from 'zod';
 import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
+import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import type {
   DeviceConnection,
   DeviceDetail,
@@ -13,7 +14,7 @@ import type { HttpServer } from '../http/http-server.ts';
 import { nameQuery, nextCursor, pageQuery, sortQuery } from '../http/paging.ts';
 import { errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { maySeeDenial } from '../security/denials.ts';
+import { deniedInCluster, isCurrentDenial, maySeeDenial } from '../security/denials.ts';
 import { type DeviceItem, devicePageSchema, deviceSchema, WARNINGS } from './device-schemas.ts';
 import { clientParams, requireMqttAdmin } from './mqtt-admin.ts';
 
@@ -46,10 +47,13 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
       querystring: listQuery,
       response: { 200: devicePageSchema, ...errorResponses },
     },
+    // In a cluster, the handler runs on every node with this query. The denials are collected once, beforehand.
+    preHandler: async ({ query }) => void Object.assign(query, { denied: await deniedInCluster(target.hub) }),
     handler: async ({ principal, query }) => {
       const { devices } = requireMqttAdmin(target, principal, 'describe');
       const { user, address, state, sort = 'name' } = query;
-      const page = await devices.list({ ...nameQuery(query), user, address, state, sort });
+      const denied = new Set((query as { denied?: string[] }).denied);
+      const page = await devices.list({ ...nameQuery(query), user, address, state, sort, denied });
       return {
         items: page.items.map((view) => toDeviceItem(view, target)),
         next: nextCursor({ names: page.items.map(({ clientId }) => clientId), hasMore: page.hasMore }),
@@ -79,8 +83,18 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
         throw new AdminError('not_found', `device "${clientId}" has no session and was not seen recently`, {
           field: 'client',
         });
+      const isDenied = denials.some((denial) => isCurrentDenial(target.hub, denial));
+      const topics = deviceTopicsOf(target.hub.settings);
       return {
-        ...toDeviceItem(device, target),
+        ...toDeviceItem(isDenied ? { ...device, warnings: [...device.warnings, 'denied'] } : device, target),
+        countedSinceMs: device.countedSinceMs ?? null,
+        ...(device.addedAtMs !== undefined && {
+          topics: {
+            readings: topics.filters('readings', clientId),
+            status: topics.filters('status', clientId),
+            commands: topics.commandFilters(clientId),
+          },
+        }),
         keepaliveSeconds: device.keepaliveSeconds ?? null,
         expiresAtMs: device.expiresAtMs ?? null,
         inflight: device.inflight,

@@ -10,11 +10,10 @@ import type {
   Principal,
   RecordCursor,
 } from '../../../protocols/port/index.ts';
-import { bytesToText, truncatedEnd } from '../http/byte-text.ts';
 import type { RecordReader } from '../records/reader.ts';
+import { previewOfValue } from './payload-preview.ts';
 import { visitRecentRecords } from './recent-records.ts';
 
-const PREVIEW_BYTES = 256;
 const PARTITIONS_MAX = 256;
 const RETAINED_TOPICS_MAX = 100_000;
 /** The last values that one request visits. The children on a page share them equally. */
@@ -156,22 +155,13 @@ function partitionsFor(hub: Hub, { mappings }: MessagingDirectory, filter: strin
   };
 }
 
-export function recordPreview(
-  { bytes, valueStart, valueEnd, offset, timestampMs }: RecordCursor,
-  { topic, partition }: Partition,
-) {
+export function recordPreview(cursor: RecordCursor, { topic, partition }: Partition) {
+  const { offset, timestampMs } = cursor;
   return {
     topic,
     partition,
     offset,
     timestampMs,
-    ...previewOf(bytes.subarray(valueStart, Math.max(0, valueEnd))),
+    ...previewOfValue(cursor),
   };
-}
-
-export function previewOf(payload: Buffer) {
-  const { text, encoding } = bytesToText(
-    payload.subarray(0, truncatedEnd(payload, 0, payload.length, PREVIEW_BYTES)),
-  );
-  return { value: text, valueEncoding: encoding, bytes: payload.length };
 }

@@ -13,7 +13,8 @@ import type { AdminTarget } from '../http/target.ts';
 import { RecordReader } from '../records/reader.ts';
 import { partialReasonSchema } from './last-values.ts';
 import { findRetained, requireMqttAdmin } from './mqtt-admin.ts';
-import { previewOf, readTopicLevel, recordPreview } from './topic-level.ts';
+import { previewOf } from './payload-preview.ts';
+import { readTopicLevel, recordPreview } from './topic-level.ts';
 
 const SCANS_MAX = 16;
 const READ_CONCURRENCY = 8;

@@ -41,6 +41,10 @@ const listenerSchema = z
     certificateChain: z.string().optional().meta({
       description: 'The certificates that a TLS listener presents, in PEM format, starting with its own.',
     }),
+    caCertificate: z.string().optional().meta({
+      description:
+        'The certificates of the ca.pem beside that chain, if they include its CA. Clients must trust them.',
+    }),
   })
   .meta({
     id: 'Listener',
@@ -83,17 +87,20 @@ export function infoRoutes(server: HttpServer, target: AdminTarget, version: str
       response: { 200: listenerPage, ...errorResponses },
     },
     handler: () => ({
-      items: target.listeners().map(({ name, protocol, host, port, connections, certificateChain }) => {
-        return {
-          name,
-          protocol,
-          host,
-          port,
-          connections,
-          tls: certificateChain !== undefined,
-          certificateChain,
-        };
-      }),
+      items: target
+        .listeners()
+        .map(({ name, protocol, host, port, connections, certificateChain, caFile }) => {
+          return {
+            name,
+            protocol,
+            host,
+            port,
+            connections,
+            tls: certificateChain !== undefined,
+            certificateChain,
+            caCertificate: caFile?.hasIssuer ? caFile.pem : undefined,
+          };
+        }),
       next: null,
     }),
   });

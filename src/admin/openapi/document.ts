@@ -7,13 +7,16 @@ import {
   jsonSchemaTransformObject,
   type ZodTypeProvider,
 } from 'fastify-type-provider-zod';
+import type { RouteRole } from '../http/access.ts';
 import { compileWithZod, type HttpServer } from '../http/http-server.ts';
+import { REGISTRY_TAG, registryPaths } from './registry-paths.ts';
 import { type DocumentedRoute, describeResponses, type JsonSchema } from './responses.ts';
 
 export interface OpenApiDocument {
   readonly openapi: string;
   readonly servers?: readonly { readonly url: string; readonly description: string }[];
   readonly paths: JsonSchema;
+  readonly 'x-roles'?: Readonly<Record<string, string>>;
   readonly components: { readonly schemas: Readonly<Record<string, JsonSchema>> };
 }
 
@@ -23,9 +26,20 @@ Responses are JSON unless stated otherwise. Offsets and byte counts are exact up
 since the epoch. To paginate, pass a page's \`next\` value as \`cursor\` until it is null.
 
 With security enabled, an operation requires at least the role in its \`x-role\`, and the access rules apply.
+\`x-roles\` describes the roles.
 
 Errors use the \`Error\` schema. Unknown parameters are rejected. Any operation may also return 405 (\`method_not_allowed\`),
 408 (\`request_timeout\`), 413 (\`payload_too_large\`), 414 (\`uri_too_long\`) or 431 (\`headers_too_large\`).`;
+
+/** Each role includes those before it. */
+const ROLES: Readonly<Record<RouteRole, string>> = {
+  anyone: 'Needs no login.',
+  user: 'Any user, also one without a role. The access rules decide what the user may read and write.',
+  viewer: 'May describe everything, and read all topics.',
+  operator: 'May also write, and manage topics, groups, queues, sinks and MQTT sessions.',
+  admin:
+    'May also manage users, device logins, access rules, quotas, backups, the configuration and the cluster.',
+};
 
 const TAGS = [
   { name: 'health', description: 'Liveness and readiness checks.' },
@@ -41,6 +55,7 @@ const TAGS = [
   { name: 'mappings', description: 'Mapping between MQTT and Kafka topics.' },
   { name: 'delayed', description: 'Messages that wait for their due time.' },
   { name: 'sinks', description: 'Sinks that copy topics to other systems.' },
+  { name: REGISTRY_TAG, description: 'Schema registry, compatible with Confluent clients.' },
   { name: 'auth', description: 'Cookie logins.' },
   { name: 'users', description: 'Users and API tokens.' },
   { name: 'quotas', description: 'Rate limits per user and client ID.' },
@@ -91,7 +106,8 @@ export async function openApiDocument(
   const document = server.swagger() as unknown as OpenApiDocument;
   await server.close();
   const servers = [{ url: '/', description: 'The hub that serves this document.' }];
-  return { ...withUsedSchemas(document), servers };
+  const described = withUsedSchemas(document);
+  return { ...described, paths: { ...described.paths, ...registryPaths() }, servers, 'x-roles': ROLES };
 }
 
 const SCHEMA_REFERENCE = /"#\/components\/schemas\/(\w+)"/g;

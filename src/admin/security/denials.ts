@@ -2,6 +2,9 @@
 import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import type { Denial, Hub, Principal } from '../../../protocols/port/index.ts';
 import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
+import { askOtherNodes } from '../http/nodes.ts';
+
+export const DENIED_CLIENTS_METHOD = 'admin/denied-clients';
 
 /** A subscription or a will is denied only once for each connection. A rule that allows it ends the problem at once. */
 const PROBLEM_MS = 60 * 60_000;
@@ -20,23 +23,47 @@ function isIgnored({ settings, users }: Hub, { user, kind, name, hasPayload }: D
   return topics.ignoresDenial(user, name) && !(hasPayload && topics.isCommand(name));
 }
 
+/** Whether the denial is recent, and the request would still fail. */
+export function isCurrentDenial(hub: Hub, denial: Denial): boolean {
+  const { operation, name, atMs, reason } = denial;
+  if (reason === undefined || denial.isExpected || atMs < hub.clock.now() - PROBLEM_MS) return false;
+  return !(operation === 'create' && hub.topics.get(name) !== undefined) && !isIgnored(hub, denial);
+}
+
+async function* currentDenials(hub: Hub): AsyncGenerator<Denial> {
+  let examined = 0;
+  for (const denial of hub.rules.denials()) {
+    // After a change of the rules, every remembered denial of the fleet is evaluated again.
+    if (++examined % DENIALS_PER_CLOCK_READING === 0 && !mayRun('queries')) await nextSlice('queries');
+    if (isCurrentDenial(hub, denial)) yield denial;
+  }
+}
+
+/** The MQTT client IDs with a current denial on this node. */
+export async function deniedClients(hub: Hub): Promise<string[]> {
+  const clientIds = new Set<string>();
+  for await (const { clientId } of currentDenials(hub)) if (clientId !== undefined) clientIds.add(clientId);
+  return [...clientIds];
+}
+
+/** Like {@link deniedClients}, on all nodes that respond. */
+export async function deniedInCluster(hub: Hub): Promise<string[]> {
+  if (!hub.access.enforced) return [];
+  const { replies } = await askOtherNodes<string[]>(hub, DENIED_CLIENTS_METHOD, null);
+  return (await deniedClients(hub)).concat(...replies.map(({ reply }) => reply));
+}
+
 /** Describes the newest denial that still applies: of MQTT clients, or of other clients that may not create a topic. */
 export async function denialProblem(
   hub: Hub,
   caller: Principal,
   source: 'mqtt' | 'other',
 ): Promise<{ readonly message: string; readonly clientId: string | undefined } | undefined> {
-  const cutoffMs = hub.clock.now() - PROBLEM_MS;
   const clients = new Set<string>();
   let newest: Denial | undefined;
-  let examined = 0;
-  for (const denial of hub.rules.denials()) {
-    // After a change of the rules, every remembered denial of the fleet is evaluated again.
-    if (++examined % DENIALS_PER_CLOCK_READING === 0 && !mayRun('queries')) await nextSlice('queries');
-    const { user, clientId, operation, name, atMs, reason } = denial;
-    if (reason === undefined || atMs < cutoffMs || (source === 'mqtt') !== (clientId !== undefined)) continue;
-    if (operation === 'create' && hub.topics.get(name) !== undefined) continue;
-    if (denial.isExpected || isIgnored(hub, denial) || !maySeeDenial(hub, caller, denial)) continue;
+  for await (const denial of currentDenials(hub)) {
+    const { user, clientId } = denial;
+    if ((source === 'mqtt') !== (clientId !== undefined) || !maySeeDenial(hub, caller, denial)) continue;
     newest ??= denial;
     if (clients.add(clientId ?? user).size > CLIENTS_COUNTED_MAX) break;
   }

@@ -18,7 +18,8 @@ export const CHANGE_ERRORS = ['conflict', 'declared', 'limit_reached', 'storage'
 
 /** @throws AdminError if the result is an error */
 export function requireSuccess<Result extends object | undefined>(result: Result | SecurityError): Result {
-  if (isError(result)) throw new AdminError(SECURITY_CODES[result.error], result.message);
+  if (isError(result))
+    throw new AdminError(SECURITY_CODES[result.error], result.message, { field: result.field });
   return result;
 }
 

@@ -115,6 +115,7 @@ export function addDeviceCommands(cli: CommandLine): Command {
     'flapping',
     'duplicate-id',
     'refused',
+    'denied',
   ];
   addAdminCommand(
     devices,

@@ -93,7 +93,7 @@ export class Queue implements DelayQueue {
     };
   }
 
-  async list({ after, limit, matches }: DelayedQuery): ReturnType<DelayQueue['list']> {
+  async list({ after, limit, matches, onPayload }: DelayedQuery): ReturnType<DelayQueue['list']> {
     const { pending, reader } = this.#serving.term;
     const items: DelayedView[] = [];
     let last: MessageId | undefined = after === undefined ? undefined : parseId(after);
@@ -106,9 +106,12 @@ export class Queue implements DelayQueue {
       const entries = pending.index.range(last, UNLIMITED, stepCount, LIST_STEP_BYTES);
       if (entries.length === 0) return { items, next: undefined };
       const messages = await reader.load(entries, { caches: false });
-      for (const view of messages.map((loaded) => toView(loaded, this.#hub.clock)).filter(matches)) {
+      for (const loaded of messages) {
+        const view = toView(loaded, this.#hub.clock);
+        if (!matches(view)) continue;
         if (items.length === limit) return { items, next: items.at(-1)!.id };
         items.push(view);
+        onPayload?.(view.id, loaded.message.value);
       }
       last = entries.at(-1);
       count += entries.length;

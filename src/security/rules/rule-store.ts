@@ -40,7 +40,11 @@ export class RuleStore {
       const problem = ruleProblem(rule);
       if (problem === undefined) continue;
       const subject = rules.length === 1 ? 'rule' : `rule ${index + 1}`;
-      return { error: 'invalid', message: `Invalid ${subject}: "${problem.field}" ${problem.message}.` };
+      return {
+        error: 'invalid',
+        message: `Invalid ${subject}: "${problem.field}" ${problem.message}.`,
+        field: `rules.${index}.${problem.field}`,
+      };
     }
     const views = rules
       .map((rule) => ruleView(rule, 'runtime'))

@@ -101,7 +101,7 @@ export class HubUserAdmin implements UserAdmin {
   ): Promise<UserView | SecurityError> {
     const { queue, iterations, audit, log } = this.#parts;
     const problem = changeProblem(name, change);
-    if (problem !== undefined) return { error: 'invalid', message: problem };
+    if (problem !== undefined) return problem;
     const { password, scram } = change;
     const newHash =
       password === undefined
@@ -114,7 +114,7 @@ export class HubUserAdmin implements UserAdmin {
       if (before?.source === 'file') return declared(name);
       if (before === undefined && mode === 'update') return notFound(name);
       if (before !== undefined && mode === 'create')
-        return { error: 'exists', message: `User "${name}" already exists.` };
+        return { error: 'exists', field: 'name', message: `User "${name}" already exists.` };
       if (this.devices.removed.has(name)) return blocked(name);
       if (before !== undefined) action = 'user-changed';
       const addedAtMs = before?.addedAtMs ?? (change.isDevice && Math.floor(this.#parts.clock.now()));
@@ -162,7 +162,7 @@ export class HubUserAdmin implements UserAdmin {
   async removeExternal(actor: Principal, name: string): Promise<SecurityError | undefined> {
     const { directory, generations, audit } = this.#parts;
     const problem = changeProblem(name, {});
-    if (problem !== undefined) return { error: 'invalid', message: problem };
+    if (problem !== undefined) return problem;
     if (directory.users.has(name) || generations.isDeclaredByMember(name))
       return { error: 'invalid', message: `User "${name}" is a local user. Leave out --external.` };
     const error = await generations.delete(name);
@@ -177,10 +177,14 @@ export class HubUserAdmin implements UserAdmin {
   ): Promise<(TokenView & { readonly token: string }) | SecurityError> {
     const createdAtMs = this.#parts.clock.now();
     if (label.length > LABEL_LENGTH_MAX) {
-      return { error: 'invalid', message: `The label must be at most ${LABEL_LENGTH_MAX} characters.` };
+      return {
+        error: 'invalid',
+        field: 'label',
+        message: `The label must be at most ${LABEL_LENGTH_MAX} characters.`,
+      };
     }
     if (expiresAtMs !== undefined && !(new Date(expiresAtMs).getTime() > createdAtMs)) {
-      return { error: 'invalid', message: 'The expiry must be a time in the future.' };
+      return { error: 'invalid', field: 'expiresAtMs', message: 'The expiry must be a time in the future.' };
     }
     const token = TOKEN_PREFIX + randomBytes(32).toString('base64url');
     const view = { id: randomBytes(8).toString('hex'), label, createdAtMs, expiresAtMs };
@@ -275,6 +279,7 @@ function notFound(name: string, hint = ''): SecurityError {
 function blocked(name: string): SecurityError {
   return {
     error: 'invalid',
+    field: 'name',
     message: `"${name}" is a removed device. To use the name again, run "polylog devices unblock" first.`,
   };
 }

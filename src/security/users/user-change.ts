@@ -1,5 +1,5 @@
 // Validates a change to a user and merges SCRAM credentials.
-import type { Role, ScramMechanism, UserChange } from '../../../protocols/port/index.ts';
+import type { Role, ScramMechanism, SecurityError, UserChange } from '../../../protocols/port/index.ts';
 import {
   formatScramHashes,
   HASH_RULE,
@@ -26,19 +26,20 @@ type ScramChange = NonNullable<UserChange['scram']>;
 export function changeProblem(
   name: string,
   { role, password, passwordHash, scram }: UserChange,
-): string | undefined {
+): SecurityError | undefined {
+  const invalid = (field: string, message: string) => ({ error: 'invalid', field, message }) as const;
   const nameProblem = userNameProblem(name);
-  if (nameProblem !== undefined) return `The user name ${nameProblem}.`;
+  if (nameProblem !== undefined) return invalid('name', `The user name ${nameProblem}.`);
   if (role !== undefined && role !== null && !ROLES.includes(role))
-    return `The role must be one of ${ROLES.join(', ')}.`;
-  if ([password, passwordHash, scram].filter((value) => value !== undefined).length > 1) {
-    return 'Give only one of a password, a password hash and SCRAM credentials.';
-  }
+    return invalid('role', `The role must be one of ${ROLES.join(', ')}.`);
+  if ([password, passwordHash, scram].filter((value) => value !== undefined).length > 1)
+    return invalid('password', 'Give only one of a password, a password hash and SCRAM credentials.');
   if (password !== undefined && !isValidPassword(password))
-    return `The password must be 1 to ${PASSWORD_BYTES_MAX} bytes.`;
+    return invalid('password', `The password must be 1 to ${PASSWORD_BYTES_MAX} bytes.`);
   if (passwordHash !== undefined && parseHashes(passwordHash) === undefined)
-    return `The password hash ${HASH_RULE}.`;
-  return scram && scramProblem(scram);
+    return invalid('passwordHash', `The password hash ${HASH_RULE}.`);
+  const problem = scram && scramProblem(scram);
+  return problem === undefined ? undefined : invalid('scram', problem);
 }
 
 function scramProblem(change: ScramChange): string | undefined {

@@ -4,6 +4,9 @@
 import { Validator } from '@seriousme/openapi-schema-validator';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import * as z from 'zod';
+import { SCHEMA_ROUTES } from '../../../src/features/schemas/registry/schema-routes.ts';
+import { SETTINGS_ROUTES } from '../../../src/features/schemas/registry/settings-routes.ts';
+import { SUBJECT_ROUTES } from '../../../src/features/schemas/registry/subject-routes.ts';
 import { bridgeTo } from '../../end-to-end/bridge-fixture.ts';
 import { startMockBroker } from '../../helpers/mock-broker.ts';
 import { SinkEndpoint } from '../../helpers/sink-endpoint.ts';
@@ -174,11 +177,14 @@ it('names every schema and has valid examples', () => {
     expect([name, schema.safeParse(example).error]).toEqual([name, undefined]);
 });
 
-it('has contract cases for exactly the documented routes', () => {
+it('documents exactly the routes with contract cases, and those of the schema registry', () => {
   const documented = Object.entries(document.paths).flatMap(([path, operations]) =>
     Object.keys(operations).map((method) => `${method.toUpperCase()} ${path}`),
   );
-  expect(documented.sort()).toEqual(Object.keys(ROUTES).sort());
+  const registry = Object.keys({ ...SCHEMA_ROUTES, ...SUBJECT_ROUTES, ...SETTINGS_ROUTES }).map((route) =>
+    route.replace(' ', ' /').replace(/:(\w+)/g, '{$1}'),
+  );
+  expect(documented.sort()).toEqual([...Object.keys(ROUTES), ...registry].sort());
 });
 
 it('detects responses that violate the document', () => {

@@ -9,8 +9,8 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
     listQueues getQueue getQueueSettings listQueueGivenUp listMqttDevices getMqttDevice listMqttDeviceMessages
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview listProblems getHistory
     listPartitionReplicas getScrub getBackups getClock listVolumes getTopicVolumes listConsumers getConsumer listMqttTopics listSinks listSinkGivenUp
-    getDelayQueue listDelayedMessages`,
-  operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
+    getDelayQueue listDelayedMessages listGroupCommands`,
+  operator: `countCommandRecipients setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteQueue alterQueueSettings redriveQueue dismissQueueGivenUp redriveSink dismissSinkGivenUp
     dismissQueueRecords dismissSinkRecords pauseSink resumeSink
     deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession cancelMqttDeviceMessages clearRetainedMessages testSink resetMqttBridge resetSink releaseSink deleteSink cancelDelayedMessage`,

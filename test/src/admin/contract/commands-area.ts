@@ -38,6 +38,14 @@ export const commandsArea: Area = {
         refused({ id: 'a/b ü%', payload: 'start' }, 409, 'conflict', 'id'),
       ],
     },
+    'GET /api/v1/command-recipients': {
+      valid: ['/api/v1/command-recipients?to=pump&subtopic=a'],
+      invalid: [
+        rejected('/api/v1/command-recipients?to=@all', 404, 'not_found', 'to'),
+        rejected('/api/v1/command-recipients?to=%23', 400, 'invalid_request', 'to'),
+      ],
+    },
+    'GET /api/v1/group-commands': { valid: ['/api/v1/group-commands'], invalid: [] },
     [`GET ${PATH}/{id}`]: {
       valid: [`${PATH}/${encodeURIComponent('a/b ü%')}?to=pump&waitMs=1&missingMax=0`],
       invalid: [
