@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { Dashboard, HTML } from './dashboard.ts';
 import { PASSWORD, Site } from './site.ts';
 
-const site = new Site(true, '[security]\nmark_devices = true\n');
+const site = new Site(true, '[security]\nmark_devices = true\n[mqtt]\ndenied_action = "disconnect"\n');
 const ui = new Dashboard(site);
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
 const RECEIPT = [{ name: 'polylog.receipt', value: `c-1${HTML}` }];
@@ -85,7 +85,7 @@ it("shows a device's queue, will, subscriptions, connections and messages", asyn
   await ui.sees(`Will plant/will${HTML}`, ui.card('Details'));
   await ui.sees(`plant/set${HTML} 1`, ui.card('Subscriptions'));
   await ui.sees(`plant/state${HTML} ${HTML}`, ui.card('Messages from the device'));
-  await ui.sees(`plant/set${HTML} queued c-1${HTML}`, ui.card('Messages to the device'));
+  await ui.sees(`plant/set${HTML} x queued c-1${HTML}`, ui.card('Messages to the device'));
   await ui.click('Positions');
   await ui.sees('Queued 2', ui.card('Queued'));
   await ui.click('Device');

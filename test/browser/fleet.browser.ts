@@ -33,7 +33,8 @@ it('adds a device, and shows its password once', async () => {
   await ui.fill({ Name: 'pump-7' });
   await ui.click('Add');
   password = (await ui.scope.locator('pre').textContent())!;
-  await ui.confirm('Done');
+  await ui.confirm('Show its settings');
+  await ui.open('devices');
   await ui.sees('Never connected', ui.row('pump-7'));
   await ui.click('Add device');
   await ui.fill({ Name: 'pump-7' });
@@ -46,15 +47,14 @@ it('adds a device, and shows its password once', async () => {
 it('sends a command, and shows the receipt when the device connects', async () => {
   await ui.open('devices', { id: 'pump-7' });
   await ui.click('Send command');
-  await ui.fill({ Subtopic: HTML, 'Expiry (seconds)': '600', Payload: HTML });
-  await ui.click('Send');
-  await ui.sees('Outcome waiting');
+  await ui.fill({ Subtopic: HTML, Expiry: '10min', Payload: HTML });
+  await ui.confirm('Send');
+  await ui.sees('Outcome 1 waiting');
   pump = await connectPump();
   pump.on('message', (topic, payload) => received.push(`${topic} ${payload}`));
   await pump.subscribeAsync(['commands/pump-7/#', 'commands/@all/#'], { qos: 1 });
-  await ui.sees('Outcome acknowledged');
+  await ui.sees('Outcome 1 acknowledged');
   expect(received.splice(0)).toEqual([`commands/pump-7/${HTML} ${HTML}`]);
-  await ui.confirm('Close');
 });
 
 it('commands all devices once, although the first response is lost', async () => {
@@ -67,11 +67,12 @@ it('commands all devices once, although the first response is lost', async () =>
   await ui.fill({ To: '@all' });
   await ui.page.route('**/api/v1/commands', (route) => route.fetch().then(() => route.abort()), { times: 1 });
   await ui.click('Send');
+  await ui.click('Send to 2 devices');
   await ui.sees('The hub cannot be reached.');
   await ui.click('Send');
+  await ui.confirm('Send to 2 devices');
   await ui.sees('Outcome 1 acknowledged, 1 waiting');
   await ui.seesColumn(1, ['pump-8']);
-  await ui.confirm('Close');
   await site.api('commands', { to: '@all', payload: 'last' });
   await expect.poll(() => received).toEqual(['commands/@all update', 'commands/@all last']);
 });
@@ -80,7 +81,7 @@ it('lists the pending password changes with their deadlines', async () => {
   await site.api('device-logins:passwd', { devices: [{ name: 'pump-7' }] });
   const oldPasswordUntilMs = Date.UTC(2099, 5, 15);
   await site.api('device-logins:passwd', { devices: [{ name: 'pump-8' }], oldPasswordUntilMs });
-  await ui.page.reload();
+  await ui.open('devices');
   await ui.sees('Password changes 2', ui.card('Password changes'));
   await ui.card('Password changes').click();
   await ui.sees('No deadline', ui.row('pump-7'));
@@ -127,7 +128,7 @@ it('requires a choice for a name with leftovers', async () => {
   await ui.page.getByLabel('This name is for').selectOption('delete');
   await ui.click('Add');
   await ui.sees('Copy the password now');
-  await ui.confirm('Done');
+  await ui.confirm('Show its settings');
   expect(JSON.stringify(await site.api('access/rules'))).not.toContain('@north');
 });
 

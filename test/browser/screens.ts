@@ -20,7 +20,7 @@ export function testScreens(site: Site, ui: Dashboard): void {
   it('shows commands for a first message on an empty hub', async () => {
     await ui.sees(`mosquitto_pub -h 127.0.0.1 -p ${site.hub.mqttPort}`);
     await ui.sees(`kcat -P -b 127.0.0.1:${site.hub.kafkaPort}`);
-    for (const option of ['-u USER -P PASSWORD', 'security.protocol=SASL_PLAINTEXT'])
+    for (const option of ['-u admin -P PASSWORD', 'security.protocol=SASL_PLAINTEXT'])
       expect(await ui.page.getByText(option).count()).toBe(site.isSecure ? 1 : 0);
   });
 
@@ -144,8 +144,9 @@ export function testScreens(site: Site, ui: Dashboard): void {
     await ui.confirm('Close');
     await ui.click('Clear retained');
     await ui.fill({ 'Topic filter': 'plant/#' });
-    await ui.click('Dry run');
-    await ui.sees(`matches 1 retained message. plant/${HTML}`);
+    await ui.click('Preview');
+    await ui.sees('This clears 1 retained message.');
+    await ui.sees(`plant/${HTML}`);
     expect((await site.api('mqtt/retained')).items).toHaveLength(1);
     await ui.confirm('Clear 1 message');
     expect((await site.api('mqtt/retained')).items).toEqual([]);

@@ -109,8 +109,10 @@ it('revokes a token, and edits and deletes a user and a rule', async () => {
   await ui.confirm('Delete');
   await ui.seesColumn(1, ['admin', 'operator', 'viewer']);
   await ui.click('Rules');
-  await ui.click('Delete');
-  await ui.confirm('Delete');
+  for (const user of [HTML, 'acme']) {
+    await ui.click('Delete', ui.row(user));
+    await ui.confirm('Delete');
+  }
   await ui.sees('No access rules');
 });
 

@@ -5,7 +5,11 @@ import type { Session } from './types.ts';
 export const API_ROOT = 'api/v1/';
 
 export const session = new Store<Session | undefined>(undefined);
-export const isReachable = new Store(true);
+/** Why the session has ended, unless the user signed out. */
+export const sessionEnd = new Store<string | undefined>(undefined);
+/** Set while the hub cannot be reached or does not answer. */
+export const outage = new Store<{ message: string; lastAnswerMs: number | undefined } | undefined>(undefined);
+let lastAnswerMs: number | undefined;
 /** Increases after a change or a reconnection, which reloads everything on screen. */
 export const revision = new Store(0);
 
@@ -45,8 +49,9 @@ export async function request(url: string, init: RequestInit = {}): Promise<Resp
     },
   );
   if (response.ok) {
-    if (!isReachable.value) reloadAll();
-    isReachable.set(true);
+    lastAnswerMs = Date.now();
+    if (outage.value) reloadAll();
+    outage.set(undefined);
     return response;
   }
   const { status } = response;
@@ -61,8 +66,15 @@ export async function request(url: string, init: RequestInit = {}): Promise<Resp
 }
 
 function unreachable(): ApiError {
-  isReachable.set(false);
-  return new ApiError(0, 'The hub cannot be reached.');
+  const message = 'The hub cannot be reached.';
+  outage.set({ message, lastAnswerMs });
+  return new ApiError(0, message);
+}
+
+/** Call when a request has waited this long. It may only be queued behind others, so any recent answer counts. */
+export function noteSilence(waitedMs: number): void {
+  if (lastAnswerMs === undefined || Date.now() - lastAnswerMs >= waitedMs)
+    outage.set({ message: 'The hub does not answer.', lastAnswerMs });
 }
 
 export async function get<T>(url: string, signal: AbortSignal | null = null): Promise<T> {
@@ -77,13 +89,31 @@ export async function send<T>(method: string, url: string, body?: object): Promi
 }
 
 const sessionLoads = { started: 0, applied: 0 };
+let isSigningOut = false;
+
+export async function signOut(): Promise<void> {
+  isSigningOut = true;
+  try {
+    await send('POST', 'auth/logout');
+    await loadSession();
+  } finally {
+    isSigningOut = false;
+  }
+}
 
 /** Ignores an overtaken response, which could undo a login or logout on screen. */
-export async function loadSession(): Promise<void> {
+export async function loadSession(signal: AbortSignal | null = null): Promise<void> {
   const sequence = ++sessionLoads.started;
-  const loaded = await get<Session>('auth/session');
+  const loaded = await get<Session>('auth/session', signal);
   if (sequence < sessionLoads.applied) return;
   sessionLoads.applied = sequence;
+  if (loaded.user !== null) sessionEnd.set(undefined);
+  else if (session.value?.user && !isSigningOut)
+    sessionEnd.set(
+      loaded.instanceId === session.value.instanceId
+        ? 'Your session has expired, or your login was changed.'
+        : 'Your session has ended, because the hub has restarted or another node now answers.',
+    );
   if (JSON.stringify(loaded) !== JSON.stringify(session.value)) session.set(loaded);
 }
 

@@ -10,6 +10,7 @@ export interface Session {
   user: string | null;
   role: Role | null;
   csrfToken: string | null;
+  instanceId: string;
 }
 
 export interface Page<T> {

@@ -1,11 +1,13 @@
 import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatBytes, formatCount, formatTime } from '../format/numbers.ts';
+import { type PayloadPreview, previewText } from '../format/payload-preview.ts';
 import { Confirm } from '../ui/dialog.tsx';
 import { Badge, Card, PageHeader, PROTOCOL_NAMES } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
+import { Time } from '../ui/time.tsx';
 
 interface Summary {
   pending: number;
@@ -22,29 +24,34 @@ interface Message {
   topic: string;
   user: string;
   dueMs: number;
-  bytes: number;
+  payload?: PayloadPreview;
 }
 
 const COLUMNS: Column<Message>[] = [
-  { title: 'Topic', class: 'fill', cell: ({ topic }) => <div class="wrap">{topic}</div> },
-  { title: 'Due', cell: ({ dueMs }) => formatTime(dueMs) },
+  { title: 'Topic', class: 'mono key', cell: ({ topic }) => <span>{topic}</span> },
+  { title: 'Payload', class: 'mono fill', cell: formatPayload },
+  { title: 'Due', class: 'optional', cell: ({ dueMs }) => <Time ms={dueMs} /> },
   { title: 'Protocol', class: 'optional', cell: ({ protocol }) => PROTOCOL_NAMES[protocol] },
   { title: 'User', class: 'optional', cell: ({ user }) => user },
-  { title: 'Size', class: 'number optional', cell: ({ bytes }) => formatBytes(bytes) },
+  { title: 'Size', class: 'number optional', cell: ({ payload }) => formatBytes(payload?.bytes ?? 0) },
   {
     title: '',
-    cell: ({ id, topic }) => (
+    cell: (message) => (
       <Confirm
-        label="Discard"
-        title="Cancel the delivery"
+        label="Cancel delivery"
         kind="quiet"
-        onConfirm={() => send('DELETE', path`delayed/messages/${id}`)}
+        onConfirm={() => send('DELETE', path`delayed/messages/${message.id}`)}
       >
-        The message to {topic} is deleted without being delivered.
+        This deletes 1 message to <b>{message.topic}</b>, due at {formatTime(message.dueMs)}, with the payload{' '}
+        <code>{formatPayload(message)}</code>. It is never delivered.
       </Confirm>
     ),
   },
 ];
+
+function formatPayload({ payload }: Message): string {
+  return payload === undefined ? '–' : previewText(payload);
+}
 
 function State() {
   const summary = useApi<Summary>('delayed').data;
@@ -75,7 +82,7 @@ export function Delayed() {
       <State />
       <Card title="Pending messages">
         <PagedTable
-          url="delayed/messages"
+          url="delayed/messages?payloads=true"
           columns={COLUMNS}
           keyOf={({ id }) => id}
           empty={

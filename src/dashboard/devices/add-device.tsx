@@ -1,8 +1,10 @@
 import { useState } from 'preact/hooks';
 import { send } from '../api/client.ts';
 import { plural } from '../format/numbers.ts';
+import { link, navigate } from '../state/route.ts';
 import { Input, Select } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
+import { FieldError } from '../ui/errors.ts';
 import { Form } from '../ui/form.tsx';
 import { Facts } from '../ui/layout.tsx';
 import { type LoginResult, useHasDeviceLogins } from './logins.ts';
@@ -45,20 +47,22 @@ function AddForm({ onClose }: { onClose(): void }) {
     setChoice('');
   }
   async function add() {
-    if (leftovers !== undefined && choice === '') throw new Error('Choose which device gets this name.');
+    if (leftovers !== undefined && choice === '')
+      throw new FieldError('leftovers', 'Choose which device gets this name.');
     const { results } = await send<{ results: [LoginResult] }>('POST', 'device-logins:add', {
       devices: [{ name: name.trim() }],
       ...(choice !== '' && { leftovers: choice }),
     });
     const [{ outcome }] = results;
     if (outcome === 'has-leftovers') return setLeftovers(results[0].leftovers);
-    if (outcome !== 'changed') throw new Error(REFUSALS[outcome] ?? `The device was not added: ${outcome}.`);
+    if (outcome !== 'changed')
+      throw new FieldError('name', REFUSALS[outcome] ?? `The device was not added: ${outcome}.`);
     setAdded(results[0]);
   }
   if (added === undefined)
     return (
       <Form submit="Add" onSubmit={add} onCancel={onClose}>
-        <Input label="Name" required value={name} onChange={rename} />
+        <Input label="Name" name="name" required value={name} onChange={rename} />
         {leftovers && (
           <>
             <div class="notice" role="alert">
@@ -66,13 +70,23 @@ function AddForm({ onClose }: { onClose(): void }) {
               {plural(leftovers.lastValues, 'last value')} and {plural(leftovers.rules, 'allow rule')}.
               Starting with nothing cannot be undone.
             </div>
-            <Select label="This name is for" value={choice} onChange={setChoice} options={CHOICES} />
+            <Select
+              name="leftovers"
+              label="This name is for"
+              value={choice}
+              onChange={setChoice}
+              options={CHOICES}
+            />
           </>
         )}
       </Form>
     );
+  const showSettings = () => {
+    onClose();
+    navigate(link('devices', { id: added.name }));
+  };
   return (
-    <Form submit="Done" onSubmit={onClose}>
+    <Form submit="Show its settings" onSubmit={showSettings}>
       <p role="status">Copy the password now. It cannot be shown again, and it is not in devices.csv.</p>
       <Facts
         rows={[

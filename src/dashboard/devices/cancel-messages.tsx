@@ -2,6 +2,7 @@ import { useState } from 'preact/hooks';
 import { path, send } from '../api/client.ts';
 import { Action } from '../ui/dialog.tsx';
 import { Form } from '../ui/form.tsx';
+import { type Device, formatWaiting } from './device.ts';
 
 interface Cancellation {
   cancelled: number;
@@ -9,21 +10,21 @@ interface Cancellation {
   retained?: number;
 }
 
-export function CancelMessages({ clientId }: { clientId: string }) {
-  return (
-    <Action label="Cancel messages">{(close) => <CancelForm clientId={clientId} onClose={close} />}</Action>
-  );
+export function CancelMessages({ device }: { device: Device }) {
+  return <Action label="Cancel messages">{(close) => <CancelForm device={device} onClose={close} />}</Action>;
 }
 
-function CancelForm({ clientId, onClose }: { clientId: string; onClose(): void }) {
+function CancelForm({ device, onClose }: { device: Device; onClose(): void }) {
+  const { clientId } = device;
   const [result, setResult] = useState<Cancellation>();
   const cancel = () =>
     send<Cancellation>('POST', path`mqtt/devices/${clientId}/messages:cancel`).then(setResult);
   return result === undefined ? (
     <Form submit="Drop messages" kind="danger" onCancel={onClose} onSubmit={cancel}>
       <p>
-        Drop all messages that wait for <b>{clientId}</b>? Its subscriptions are kept. A connected device that
-        has any is disconnected first, which publishes its will.
+        This drops {formatWaiting(device)} of <b>{clientId}</b>, and any that arrive before you confirm. Its
+        subscriptions are kept. A connected device that has any is disconnected first, which publishes its
+        will.
       </p>
     </Form>
   ) : (

@@ -1,16 +1,15 @@
 import { path, send } from '../api/client.ts';
+import { plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Confirm } from '../ui/dialog.tsx';
 import { CancelMessages } from './cancel-messages.tsx';
-import type { Device } from './device.ts';
+import { type DeviceDetails, formatWaiting } from './device.ts';
 import { RemoveDevice } from './remove-device.tsx';
 import { SendCommand } from './send-command.tsx';
 
-export function DeviceActions({
-  device: { clientId, connected, persistent, addedAtMs },
-}: {
-  device: Device;
-}) {
+export function DeviceActions({ device }: { device: DeviceDetails }) {
+  const { clientId, connected, persistent, addedAtMs, subscriptions, will } = device;
+  const contents = `${plural(subscriptions.length, 'subscription')} and ${formatWaiting(device)}`;
   const deleteSession = () =>
     send('DELETE', path`mqtt/sessions/${clientId}`).then(() => navigate(link('devices')));
   return (
@@ -22,16 +21,18 @@ export function DeviceActions({
           title="Disconnect device"
           onConfirm={() => send('DELETE', path`mqtt/clients/${clientId}`)}
         >
-          Disconnect <b>{clientId}</b>? A persistent session is kept, and the device may reconnect.
+          This closes the connection of <b>{clientId}</b>, which may reconnect. Its session, with {contents},{' '}
+          {persistent ? 'is kept' : 'ends'}.{will && ` Its will is published to ${will.topic}.`}
         </Confirm>
       )}
-      {persistent && <CancelMessages clientId={clientId} />}
+      {persistent && <CancelMessages device={device} />}
       {persistent && (
         <Confirm label="Delete session" onConfirm={deleteSession}>
-          Delete the subscriptions and queued messages of <b>{clientId}</b>? This cannot be undone.
+          This deletes {contents} of <b>{clientId}</b>
+          {connected && ', and disconnects it'}. It cannot be undone.
         </Confirm>
       )}
-      {addedAtMs !== undefined && <RemoveDevice name={clientId} />}
+      {addedAtMs !== undefined && <RemoveDevice device={device} />}
     </>
   );
 }

@@ -1,11 +1,12 @@
 import { path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import type { Position } from '../api/types.ts';
-import { formatTime } from '../format/numbers.ts';
+import { type PayloadPreview, previewText } from '../format/payload-preview.ts';
 import { recordLink } from '../records/query.ts';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
+import { Time } from '../ui/time.tsx';
 
 const POLL_MS = 5000;
 const TONES = {
@@ -19,6 +20,7 @@ const TONES = {
 interface Delivery extends Position {
   mqttTopic: string | null;
   timestampMs: number | null;
+  payload: PayloadPreview | null;
   receiptId: string | null;
   state: keyof typeof TONES;
   reason: string | null;
@@ -27,7 +29,7 @@ interface Delivery extends Position {
 const COLUMNS: Column<Delivery>[] = [
   {
     title: 'Topic',
-    class: 'mono fill',
+    class: 'mono key',
     cell: (delivery) =>
       delivery.mqttTopic === null ? (
         '(record unavailable)'
@@ -37,22 +39,22 @@ const COLUMNS: Column<Delivery>[] = [
         </a>
       ),
   },
+  { title: 'Payload', class: 'mono fill', cell: ({ payload }) => (payload ? previewText(payload) : '–') },
   {
     title: 'State',
     cell: ({ state, reason }) => (
       <Badge tone={TONES[state]}>{reason === null ? state : `${state}: ${reason}`}</Badge>
     ),
   },
-  { title: 'Receipt ID', class: 'mono key', cell: ({ receiptId }) => <span>{receiptId ?? '–'}</span> },
   {
-    title: 'Position',
+    title: 'Receipt ID',
     class: 'optional mono',
-    cell: ({ topic, partition, offset }) => `${topic}:${partition}@${offset}`,
+    cell: ({ receiptId }) => receiptId ?? '–',
   },
   {
     title: 'Time',
     class: 'optional muted',
-    cell: ({ timestampMs }) => timestampMs !== null && formatTime(timestampMs, 'ms'),
+    cell: ({ timestampMs }) => timestampMs !== null && <Time ms={timestampMs} />,
   },
 ];
 

@@ -5,9 +5,10 @@ import { link } from '../state/route.ts';
 import { Badge, Card, Facts, PageHeader, Stat } from '../ui/layout.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
+import { Time } from '../ui/time.tsx';
 import {
   type Connection,
-  type Device,
+  type DeviceDetails,
   formatAddress,
   formatCause,
   formatReason,
@@ -20,13 +21,10 @@ import {
 import { DeviceActions } from './device-actions.tsx';
 import { DeviceDeliveries } from './device-deliveries.tsx';
 import { DeviceMessages } from './device-messages.tsx';
+import { DeviceSetup, type DeviceTopics } from './device-setup.tsx';
 
-interface Detail extends Device {
-  keepaliveSeconds: number | null;
-  expiresAtMs: number | null;
-  inflight: number;
-  subscriptions: { filter: string; qos: number }[];
-  will: { topic: string; qos: number; retain: boolean; delaySeconds: number; bytes: number } | null;
+interface Detail extends DeviceDetails {
+  topics?: DeviceTopics;
   connections: Connection[];
   refusals: (Origin & { atMs: number; reason: string })[];
   denials: Denial[];
@@ -42,7 +40,7 @@ interface Denial {
 }
 
 const DENIAL_COLUMNS: Column<Denial>[] = [
-  { title: 'Time', class: 'optional muted', cell: ({ atMs }) => formatTime(atMs) },
+  { title: 'Time', class: 'optional muted', cell: ({ atMs }) => <Time ms={atMs} /> },
   {
     title: 'Reason',
     class: 'fill wrap',
@@ -53,7 +51,7 @@ const DENIAL_COLUMNS: Column<Denial>[] = [
 ];
 
 const CONNECTION_COLUMNS: Column<Connection>[] = [
-  { title: 'Connected', class: 'device-time', cell: ({ connectedAtMs }) => formatTime(connectedAtMs) },
+  { title: 'Connected', class: 'device-time', cell: ({ connectedAtMs }) => <Time ms={connectedAtMs} /> },
   {
     title: 'Lasted',
     class: 'number',
@@ -69,7 +67,7 @@ const CONNECTION_COLUMNS: Column<Connection>[] = [
 ];
 
 const REFUSAL_COLUMNS: Column<Detail['refusals'][number]>[] = [
-  { title: 'Time', class: 'device-time', cell: ({ atMs }) => formatTime(atMs) },
+  { title: 'Time', class: 'device-time', cell: ({ atMs }) => <Time ms={atMs} /> },
   { title: 'Address', class: 'optional muted', cell: formatAddress },
   { title: 'Reason', class: 'fill wrap', cell: ({ reason }) => reason },
 ];
@@ -81,6 +79,8 @@ const SUBSCRIPTION_COLUMNS: Column<Detail['subscriptions'][number]>[] = [
 
 export function DeviceDetail({ clientId }: { clientId: string }) {
   const resource = useApi<Detail>(path`mqtt/devices/${clientId}`);
+  const topics = resource.data?.topics;
+  const setup = topics && <DeviceSetup device={resource.data!} topics={topics} />;
   return (
     <>
       <PageHeader title={clientId} note={<a href={link('devices')}>← All devices</a>}>
@@ -94,12 +94,6 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
                 {WARNINGS[warning].advice}
               </div>
             ))}
-            {device.denials.some(({ reason }) => reason !== null) && (
-              <div class="notice bad">
-                Access rules have denied requests of this device, and it may not have noticed. They are under
-                Denied requests.
-              </div>
-            )}
             {device.addedAtMs !== undefined && !device.persistent && (
               <div class="notice">
                 Commands cannot wait for this device, because it has no persistent session. To keep one, it
@@ -108,7 +102,9 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
               </div>
             )}
             <Summary device={device} />
+            {device.neverConnected && setup}
             <DeviceDeliveries clientId={clientId} />
+            <DeviceMessages clientId={clientId} />
             {device.denials.length > 0 && (
               <Card title="Denied requests">
                 <Table rows={device.denials} columns={DENIAL_COLUMNS} />
@@ -132,7 +128,7 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
                 <Table rows={device.refusals} columns={REFUSAL_COLUMNS} />
               </Card>
             )}
-            <DeviceMessages clientId={clientId} />
+            {!device.neverConnected && setup}
           </>
         )}
       </Loaded>
@@ -141,7 +137,11 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
 }
 
 function Summary({ device }: { device: Detail }) {
-  const { counters } = device;
+  const { counters, countedSinceMs } = device;
+  const period = countedSinceMs === null ? '' : ` since ${formatTime(countedSinceMs)}`;
+  // Without a connection on record, zero would be a guess.
+  const isCounted = counters.connects > 0 || device.neverConnected;
+  const count = (value: number) => formatCount(isCounted ? value : null);
   const sinceMs = sinceMsOf(device);
   const since = sinceMs === null ? '' : `For ${formatSpan(Date.now() - sinceMs)}`;
   return (
@@ -154,15 +154,11 @@ function Summary({ device }: { device: Detail }) {
       <Stat
         label="Queued"
         value={formatQueued(device)}
-        note={device.queuedIsEstimate ? 'An estimate' : `${formatCount(device.inflight)} in flight`}
+        note={`${device.queuedIsEstimate ? 'An estimate' : `${formatCount(device.inflight)} in flight`}; ${formatCount(counters.dropped)} dropped`}
       />
-      <Stat
-        label="Delivered"
-        value={formatCount(counters.delivered)}
-        note={`To the device; ${formatCount(counters.dropped)} dropped`}
-      />
+      <Stat label="Delivered" value={count(counters.delivered)} note={`To the device${period}`} />
       <Stat label="Reconnects" value={formatCount(device.reconnects)} note="In the last hour" />
-      <Stat label="Published" value={formatCount(counters.published)} note="From the device" />
+      <Stat label="Published" value={count(counters.published)} note={`From the device${period}`} />
     </div>
   );
 }

@@ -112,6 +112,9 @@ export function DeviceList() {
   return (
     <>
       <PageHeader title="Devices" note="MQTT clients: which are down, since when, and why.">
+        <a class="button" href={link('devices', { commands: 'groups' })}>
+          Group commands
+        </a>
         <SendCommand />
         <AddDevice />
       </PageHeader>

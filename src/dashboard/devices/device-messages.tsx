@@ -1,21 +1,21 @@
 import { path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
-import type { EncodedValue, Page, Position } from '../api/types.ts';
-import { formatBytes, formatTime } from '../format/numbers.ts';
-import { previewValue } from '../format/payload.ts';
+import type { Page, Position } from '../api/types.ts';
+import { formatBytes } from '../format/numbers.ts';
+import { type PayloadPreview, previewText } from '../format/payload-preview.ts';
 import { recordLink } from '../records/query.ts';
 import { link } from '../state/route.ts';
 import { Card } from '../ui/layout.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
+import { Time } from '../ui/time.tsx';
 
 /** Each poll scans the log. */
 const POLL_MS = 10_000;
 
-interface Message extends Position, EncodedValue {
+interface Message extends Position, PayloadPreview {
   mqttTopic: string;
   timestampMs: number;
-  bytes: number;
 }
 
 const COLUMNS: Column<Message>[] = [
@@ -28,8 +28,12 @@ const COLUMNS: Column<Message>[] = [
       </a>
     ),
   },
-  { title: 'Payload', class: 'mono fill', cell: (message) => previewValue(message) },
-  { title: 'Time', class: 'optional muted', cell: ({ timestampMs }) => formatTime(timestampMs, 'ms') },
+  { title: 'Payload', class: 'mono fill', cell: previewText },
+  {
+    title: 'Time',
+    class: 'optional muted',
+    cell: ({ timestampMs }) => <Time ms={timestampMs} precision="ms" />,
+  },
   { title: 'Size', class: 'number optional', cell: ({ bytes }) => formatBytes(bytes) },
 ];
 

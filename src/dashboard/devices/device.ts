@@ -1,6 +1,7 @@
 // A device as the API describes it, and its wording on screen.
+import { plural } from '../format/numbers.ts';
 
-export type Warning = 'flapping' | 'duplicate-id' | 'refused';
+export type Warning = 'flapping' | 'duplicate-id' | 'refused' | 'denied';
 
 export interface Origin {
   user: string | null;
@@ -47,7 +48,26 @@ export const WARNINGS: Readonly<Record<Warning, { label: string; advice: string 
     label: 'Refused',
     advice: 'The last attempt to connect was refused. The reason is under Refusals.',
   },
+  denied: {
+    label: 'Denied',
+    advice:
+      'Access rules have denied requests of this device, and it may not have noticed. They are under Denied requests.',
+  },
 };
+
+export interface DeviceDetails extends Device {
+  keepaliveSeconds: number | null;
+  expiresAtMs: number | null;
+  countedSinceMs: number | null;
+  inflight: number;
+  subscriptions: { filter: string; qos: number }[];
+  will: { topic: string; qos: number; retain: boolean; delaySeconds: number; bytes: number } | null;
+}
+
+/** As `3 waiting messages`. */
+export function formatWaiting({ queued, queuedIsEstimate }: Device): string {
+  return `${queuedIsEstimate ? 'up to ' : ''}${plural(queued, 'waiting message')}`;
+}
 
 const REASONS: Readonly<Record<string, string>> = {
   'client-disconnect': 'Disconnected normally',

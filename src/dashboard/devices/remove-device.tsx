@@ -3,18 +3,22 @@ import { send } from '../api/client.ts';
 import { link, navigate } from '../state/route.ts';
 import { Input } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
+import { FieldError } from '../ui/errors.ts';
 import { Form } from '../ui/form.tsx';
+import { type Device, formatWaiting } from './device.ts';
 import { type LoginResult, useHasDeviceLogins } from './logins.ts';
 
-export function RemoveDevice({ name }: { name: string }) {
+export function RemoveDevice({ device }: { device: Device }) {
   if (!useHasDeviceLogins()) return null;
-  return <Action label="Remove device">{(close) => <RemoveForm name={name} onClose={close} />}</Action>;
+  return <Action label="Remove device">{(close) => <RemoveForm device={device} onClose={close} />}</Action>;
 }
 
-function RemoveForm({ name, onClose }: { name: string; onClose(): void }) {
+function RemoveForm({ device, onClose }: { device: Device; onClose(): void }) {
+  const name = device.clientId;
   const [typed, setTyped] = useState('');
   async function remove() {
-    if (typed.trim() !== name) throw new Error('This is not the name of the device. Nothing was removed.');
+    if (typed.trim() !== name)
+      throw new FieldError('name', 'This is not the name of the device. Nothing was removed.');
     const { results } = await send<{ results: [LoginResult] }>('POST', 'device-logins:remove', {
       devices: [{ name }],
     });
@@ -27,13 +31,13 @@ function RemoveForm({ name, onClose }: { name: string; onClose(): void }) {
   return (
     <Form submit="Remove" kind="danger" onSubmit={remove} onCancel={onClose}>
       <p>
-        This locks <b>{name}</b> out at once, and drops its waiting commands. Type its name to confirm.
+        This locks <b>{name}</b> out at once, and drops {formatWaiting(device)}. Type its name to confirm.
       </p>
       <p>
         If this device was added in the dashboard, <b>the removal cannot be undone</b>, because no file has
         its password. The device would need a new one.
       </p>
-      <Input label="Name" required value={typed} onChange={setTyped} />
+      <Input label="Name" name="name" required value={typed} onChange={setTyped} />
       <p class="muted">
         Also run <code>polylog devices remove {name}</code> beside devices.csv, so that the removal can be
         repeated after a restore.

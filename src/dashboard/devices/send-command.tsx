@@ -1,42 +1,14 @@
-import { useEffect, useMemo, useState } from 'preact/hooks';
+import { useMemo } from 'preact/hooks';
 import { newCommandId } from '../../admin/commands/command-id.ts';
-import { ApiError, get, path, send } from '../api/client.ts';
-import { formatCount } from '../format/numbers.ts';
-import { withQuery } from '../state/route.ts';
+import { get, send } from '../api/client.ts';
+import { formatBytes, plural } from '../format/numbers.ts';
+import { parseQuantity } from '../format/quantities.ts';
+import { navigate, withQuery } from '../state/route.ts';
 import { Input, TextArea, useFields } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
-import { Form } from '../ui/form.tsx';
-import { Badge, Facts } from '../ui/layout.tsx';
-import { Failure } from '../ui/states.tsx';
-import { type Column, Table } from '../ui/table.tsx';
-
-const WAIT_MS = 2000;
-const MISSING_MAX = 10;
-const TONES = { delivered: 'good', sent: 'good', dropped: 'bad', waiting: 'warning' } as const;
-
-interface Outcome {
-  clientId: string;
-  outcome: string;
-  reason: string | null;
-}
-
-interface Command {
-  id: string;
-  to: string;
-  mqttTopic: string;
-  state: keyof typeof TONES;
-  counts: Record<string, number>;
-  receipt: Outcome | null;
-  missing: Outcome[];
-  partial: boolean;
-}
-
-const formatOutcome = ({ outcome, reason }: Outcome) => (reason === null ? outcome : `${outcome}: ${reason}`);
-
-const COLUMNS: Column<Outcome>[] = [
-  { title: 'Device that lacks it', class: 'fill', cell: ({ clientId }) => clientId },
-  { title: 'Outcome', cell: formatOutcome },
-];
+import { Confirmation, Form } from '../ui/form.tsx';
+import { QuantityInput } from '../ui/quantity.tsx';
+import { type CommandAddress, commandLink } from './command-result.tsx';
 
 /** @param clientId without it, the form asks for the target */
 export function SendCommand({ clientId }: { clientId?: string }) {
@@ -44,25 +16,37 @@ export function SendCommand({ clientId }: { clientId?: string }) {
 }
 
 function SendForm({ clientId, onClose }: { clientId: string | undefined; onClose(): void }) {
-  const [fields, bind] = useFields({ to: clientId ?? '', subtopic: '', expiry: '', payload: '' });
-  const [command, setCommand] = useState<Command>();
+  const [fields, bind] = useFields({ to: clientId ?? '', subtopic: '', expirySeconds: '', payload: '' });
+  const { payload, expirySeconds: expiry } = fields;
+  const address = { to: clientId ?? fields.to.trim(), subtopic: fields.subtopic.trim() || undefined };
   // Submitting the form again after an error must not send the command twice.
-  const id = useMemo(() => newCommandId(Date.now()), [fields.payload]);
-  const submit = () =>
-    send<Command>('POST', 'commands', {
-      id,
-      to: clientId ?? fields.to.trim(),
-      subtopic: fields.subtopic.trim() || undefined,
-      payload: fields.payload,
-      expirySeconds: fields.expiry ? Number(fields.expiry) : undefined,
-      missingMax: MISSING_MAX,
-    }).then(setCommand);
-  if (command !== undefined)
-    return (
-      <Form submit="Close" onSubmit={onClose}>
-        <Progress first={command} />
-      </Form>
+  const id = useMemo(() => newCommandId(Date.now()), [payload]);
+  async function run() {
+    const expirySeconds = expiry ? Math.ceil(parseQuantity('duration', expiry) / 1000) : undefined;
+    const body = { id, ...address, payload, expirySeconds, missingMax: 0 };
+    const command = await send<CommandAddress>('POST', 'commands', body);
+    onClose();
+    navigate(commandLink(command));
+  }
+  /** Enter in a field submits the form, perhaps before the payload was typed. */
+  async function submit() {
+    if (!address.to.startsWith('@') && payload !== '') return run();
+    const { devices, mqttTopic } = await get<{ devices: number; mqttTopic: string }>(
+      withQuery('command-recipients', address),
     );
+    const size = formatBytes(new TextEncoder().encode(payload).length);
+    return new Confirmation({
+      label: `Send to ${plural(devices, 'device')}`,
+      effect: (
+        <p>
+          This sends {payload === '' ? <b>an empty command</b> : `a command of ${size}`} to{' '}
+          <b>{plural(devices, 'device')}</b>, on <code>{mqttTopic}</code>. It cannot be recalled from a device
+          that has it.
+        </p>
+      ),
+      run,
+    });
+  }
   return (
     <Form submit="Send" onSubmit={submit} onCancel={onClose}>
       <div class="fields">
@@ -70,69 +54,14 @@ function SendForm({ clientId, onClose }: { clientId: string | undefined; onClose
           <Input label="To" required placeholder="Device, @all or @GROUP" {...bind('to')} />
         )}
         <Input label="Subtopic" placeholder="None" {...bind('subtopic')} />
-        <Input label="Expiry (seconds)" type="number" placeholder="Default" {...bind('expiry')} />
+        <QuantityInput
+          kind="duration"
+          label="Expiry"
+          placeholder="Default, or 10min"
+          {...bind('expirySeconds')}
+        />
       </div>
       <TextArea label="Payload" {...bind('payload')} />
     </Form>
   );
-}
-
-function Progress({ first }: { first: Command }) {
-  const { command, error } = useOutcomes(first);
-  const { id, to, mqttTopic, state, counts, receipt, missing, partial } = command;
-  const isGroup = to.startsWith('@');
-  const totals = Object.entries(counts).flatMap(([name, count]) =>
-    count === 0 ? [] : `${formatCount(count)} ${name}`,
-  );
-  const outcome = isGroup ? totals.join(', ') : receipt ? formatOutcome(receipt) : state;
-  return (
-    <>
-      <div role="status">
-        <Facts
-          rows={[
-            ['Topic', mqttTopic],
-            ['ID', id],
-            [
-              'Outcome',
-              <Badge key="outcome" tone={TONES[state]}>
-                {outcome}
-              </Badge>,
-            ],
-          ]}
-        />
-      </div>
-      {isGroup && missing.length > 0 && <Table rows={missing} columns={COLUMNS} />}
-      {partial && <div class="notice">Not all receipts could be read.</div>}
-      {state === 'waiting' && (
-        <p class="muted">
-          Closing this does not cancel the command. To ask later, run{' '}
-          <code>polylog devices receipts {id}</code>.
-        </p>
-      )}
-      {error && <Failure error={error} />}
-    </>
-  );
-}
-
-/** Follows the command while any device has no outcome. */
-function useOutcomes(first: Command): { command: Command; error?: Error } {
-  const [state, setState] = useState<{ command: Command; error?: Error }>({ command: first });
-  useEffect(() => {
-    const { command, error } = state;
-    const isFinal = error instanceof ApiError && [401, 403, 404, 409].includes(error.status);
-    if (command.state !== 'waiting' || isFinal) return undefined;
-    const abort = new AbortController();
-    const query = { mqttTopic: command.mqttTopic, waitMs: WAIT_MS, missingMax: MISSING_MAX };
-    const poll = () =>
-      get<Command>(withQuery(path`commands/${command.id}`, query), abort.signal).then(
-        (latest) => setState({ command: latest }),
-        (failure: Error) => abort.signal.aborted || setState({ command, error: failure }),
-      );
-    const timer = setTimeout(poll, error === undefined ? 0 : WAIT_MS);
-    return () => {
-      abort.abort();
-      clearTimeout(timer);
-    };
-  }, [state]);
-  return state;
 }

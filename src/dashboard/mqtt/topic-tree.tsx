@@ -1,22 +1,16 @@
 // The MQTT topic hierarchy. Each level is loaded when it is expanded.
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { useApi, useDebounced } from '../api/hooks.ts';
-import type { EncodedValue, Page, Position } from '../api/types.ts';
+import type { Page, Position } from '../api/types.ts';
 import { formatAge, formatTime, plural } from '../format/numbers.ts';
-import { previewValue } from '../format/payload.ts';
+import { type PayloadPreview, previewText } from '../format/payload-preview.ts';
 import { recordLink } from '../records/query.ts';
-import { ValueViewer } from '../records/value-viewer.tsx';
 import { link, linkWith, navigate, setParams, useParams, withQuery } from '../state/route.ts';
 import { Input } from '../ui/controls.tsx';
-import { Dialog } from '../ui/dialog.tsx';
 import { Form } from '../ui/form.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Pager, SearchBox } from '../ui/paged-table.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
-
-interface Preview extends EncodedValue {
-  bytes: number;
-}
 
 interface TreeNode {
   topic: string;
@@ -25,8 +19,8 @@ interface TreeNode {
   hasMoreTopics: boolean;
   recentMessages: number;
   kafkaTopic: string | null;
-  latest: (Position & Preview & { timestampMs: number }) | null;
-  retained: Preview | null;
+  latest: (Position & PayloadPreview & { timestampMs: number }) | null;
+  retained: PayloadPreview | null;
 }
 
 const POLL_MS = 5000;
@@ -44,7 +38,7 @@ const cursorsByUrl = new Map<string, string[]>();
 let visitedTopic: string | undefined;
 
 export function TopicTree() {
-  const { root, retained, search } = useParams<'root' | 'retained' | 'search'>();
+  const { root, search } = useParams<'root' | 'search'>();
   const find = useDebounced(search);
   const [draft, setDraft] = useState(root ?? '');
   const url = withQuery('mqtt/topics', { parent: root, find });
@@ -56,7 +50,6 @@ export function TopicTree() {
       <div class="tree">
         <Level key={url} url={url} isSearch={find !== undefined} />
       </div>
-      {retained && <RetainedMessage topic={retained} />}
     </Card>
   );
 }
@@ -149,7 +142,7 @@ function Branch({ node, isSearch }: { node: TreeNode; isSearch: boolean }) {
         )}
         {latest && (
           <a class="mono" title="Open the latest record" href={recordLink(latest)}>
-            {previewText(latest) || '(empty)'}
+            {previewText(latest)}
           </a>
         )}
         {retained && (
@@ -183,30 +176,5 @@ function Branch({ node, isSearch }: { node: TreeNode; isSearch: boolean }) {
         </div>
       )}
     </li>
-  );
-}
-
-function previewText(preview: Preview): string {
-  // Pass the full size, so that the gzip decoder accepts a truncated preview.
-  return previewValue({ ...preview, valueBytes: preview.bytes });
-}
-
-function RetainedMessage({ topic }: { topic: string }) {
-  const page = useApi<Page<EncodedValue & { timestampMs: number }>>(
-    withQuery('mqtt/retained', { filter: topic, limit: 1 }),
-    0,
-  );
-  return (
-    <Dialog wide title={topic} onClose={() => setParams({ retained: '' })}>
-      <Loaded resource={page}>
-        {({ items: [message] }) =>
-          message ? (
-            <ValueViewer title={`Retained at ${formatTime(message.timestampMs)}`} value={message} />
-          ) : (
-            <Empty title="No retained message" />
-          )
-        }
-      </Loaded>
-    </Dialog>
   );
 }

@@ -1,63 +1,45 @@
 import { session } from '../api/client.ts';
-import { useApi } from '../api/hooks.ts';
-import type { Page } from '../api/types.ts';
+import { useEndpoint } from '../api/endpoints.ts';
+import { useRole } from '../api/hooks.ts';
+import { kcatLine, mosquittoLine } from '../format/command-lines.ts';
 import { link } from '../state/route.ts';
+import { CaDownload } from '../ui/ca-download.tsx';
 import { Card, ProtocolBadge } from '../ui/layout.tsx';
+import { TextBlock } from '../ui/text-block.tsx';
 
-interface Listener {
-  protocol: string;
-  host: string;
-  port: number;
-  tls: boolean;
-}
-
-const COMMANDS = {
-  mqtt: ({ host, port, tls }: Listener, hasLogin: boolean) => [
-    `mosquitto_pub -h ${host} -p ${port} -t hello/world -m 'hello from MQTT'`,
-    tls && '--cafile ca.pem',
-    hasLogin && '-u USER -P PASSWORD',
-  ],
-  kafka: ({ host, port, tls }: Listener, hasLogin: boolean) => [
-    `echo 'hello from Kafka' | kcat -P -b ${brokerArgument(host, port)} -t hello`,
-    tls && `-X security.protocol=${hasLogin ? 'SASL_SSL' : 'SSL'} -X ssl.ca.location=ca.pem`,
-    !tls && hasLogin && '-X security.protocol=SASL_PLAINTEXT',
-    hasLogin && '-X sasl.mechanism=PLAIN -X sasl.username=USER -X sasl.password=PASSWORD',
-  ],
-};
-
-/** An IPv6 address needs brackets, which a shell would treat as a glob. */
-function brokerArgument(host: string, port: number): string {
-  return host.includes(':') ? `'[${host}]:${port}'` : `${host}:${port}`;
-}
-
-/** Shown on an empty hub, with the addresses of its listeners. */
+/** Shown on an empty hub. The commands use the signed-in user, because a device may write only to its own topics. */
 export function FirstMessage() {
-  const listeners = useApi<Page<Listener>>('listeners', 0).data?.items;
-  const hasLogin = Boolean(session.value?.security);
+  const [mqtt, kafka] = [useEndpoint('mqtt'), useEndpoint('kafka')];
+  const mayWrite = useRole('operator');
+  const user = session.value?.security ? (mayWrite && session.value.user) || 'USER' : undefined;
+  const ca = mqtt?.caCertificate ?? kafka?.caCertificate;
+  const lines = [
+    ['mqtt', mqtt && mosquittoLine('mosquitto_pub', mqtt, user, "-t hello/world -m 'hello from MQTT'")],
+    ['kafka', kafka && `echo 'hello from Kafka' | ${kcatLine(kafka, user, '-t hello')}`],
+  ] as const;
   return (
-    <Card title="Send your first message">
+    <Card title="Send your first message" actions={ca && <CaDownload pem={ca} />}>
       <p class="muted">
         This hub has no records yet. Run one of these commands, or{' '}
         <a href={link('publish')}>publish from here</a>.
-        {hasLogin && ' Replace USER and PASSWORD. A listener without plain logins needs other options.'}
+        {user !== undefined && (
+          <>
+            {user === 'USER'
+              ? ' Replace USER and PASSWORD with those of an operator.'
+              : ' Replace PASSWORD with yours.'}{' '}
+            A device may use only its own topics: <a href={link('devices')}>its page</a> has a command for it.
+          </>
+        )}
       </p>
-      {(['mqtt', 'kafka'] as const).map((protocol) => {
-        const listener = listeners?.find((candidate) => candidate.protocol === protocol);
-        if (listener === undefined) return null;
-        const host = ['0.0.0.0', '::'].includes(listener.host)
-          ? location.hostname.replace(/[[\]]/g, '')
-          : listener.host;
-        return (
-          <div key={protocol} class="command">
-            <ProtocolBadge protocol={protocol} />
-            <pre>
-              {COMMANDS[protocol]({ ...listener, host }, hasLogin)
-                .filter(Boolean)
-                .join(' \\\n  ')}
-            </pre>
-          </div>
-        );
-      })}
+      {lines.map(
+        ([protocol, line]) =>
+          line && (
+            <div key={protocol} class="command">
+              <ProtocolBadge protocol={protocol} />
+              <TextBlock>{line}</TextBlock>
+            </div>
+          ),
+      )}
     </Card>
   );
 }

@@ -1,3 +1,4 @@
+import { outage } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import type { Consumer, Page, Protocol } from '../api/types.ts';
 import { formatLag } from '../consumers/lag.ts';
@@ -10,9 +11,10 @@ import {
   plural,
 } from '../format/numbers.ts';
 import { link, setParams, useParams, withQuery } from '../state/route.ts';
+import { useStore } from '../state/store.ts';
 import { Segmented } from '../ui/controls.tsx';
 import { Badge, Card, PageHeader, ProtocolBadge, Stat } from '../ui/layout.tsx';
-import { Empty, Loaded } from '../ui/states.tsx';
+import { Empty, Failure, Loaded } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
 import { Backup } from './backup.tsx';
 import { Clocks } from './clocks.tsx';
@@ -43,7 +45,8 @@ export function Overview() {
   const { minutes = '60' } = useParams<'minutes'>();
   const info = useApi<{ version: string; nodeId: number; startedAtMs: number }>('info').data;
   const summary = useApi<Summary>('overview');
-  const problems = useApi<Page<Problem> & { unavailableNodes?: number[] }>('problems').data;
+  const { data: problems, error } = useApi<Page<Problem> & { unavailableNodes?: number[] }>('problems');
+  const isDown = useStore(outage) !== undefined;
   const history = useApi<Page<Sample>>(withQuery('history', { minutes }));
   return (
     <>
@@ -53,7 +56,9 @@ export function Overview() {
           info && `Polylog ${info.version} · node ${info.nodeId} · up since ${formatTime(info.startedAtMs)}`
         }
       >
-        {problems?.items.length === 0 && !problems.unavailableNodes && <Badge tone="good">No problems</Badge>}
+        {problems?.items.length === 0 && !problems.unavailableNodes && !isDown && (
+          <Badge tone="good">No problems</Badge>
+        )}
         <Segmented
           label="Time range"
           options={RANGES}
@@ -61,6 +66,9 @@ export function Overview() {
           onChange={(value) => setParams({ minutes: value })}
         />
       </PageHeader>
+      {error && !summary.error && (
+        <Failure error={new Error(`The problems could not be checked: ${error.message}`)} />
+      )}
       <Problems items={problems?.items ?? []} />
       <Loaded resource={summary}>
         {(data) => (

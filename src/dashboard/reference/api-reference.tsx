@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks';
 import { API_ROOT } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
-import { Card, PageHeader } from '../ui/layout.tsx';
+import { Card, Facts, PageHeader } from '../ui/layout.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { type Operation, OperationView } from './operation.tsx';
 import { Prose, type Schema, Schemas } from './schema.tsx';
@@ -10,6 +10,7 @@ import { Prose, type Schema, Schemas } from './schema.tsx';
 interface OpenApi {
   info: { description: string };
   tags: { name: string; description: string }[];
+  'x-roles': Record<string, string>;
   paths: Record<string, Record<string, Operation>>;
   components: { schemas: Record<string, Schema> };
 }
@@ -54,6 +55,14 @@ function Routes({ api, search }: { api: OpenApi; search: string }) {
           ))}
         </Card>
       )}
+      {search === '' && (
+        <Card title="Roles">
+          <p class="muted">
+            Each route names the least role that may call it. A role includes those above it in this list.
+          </p>
+          <Facts rows={Object.entries(api['x-roles'])} />
+        </Card>
+      )}
       {api.tags.map(({ name, description }) => {
         const tagged = routes.filter(({ operation }) => operation.tags.includes(name));
         return (
@@ -61,7 +70,7 @@ function Routes({ api, search }: { api: OpenApi; search: string }) {
             <Card key={name} title={description.replace(/\.$/, '')}>
               <div>
                 {tagged.map((route) => (
-                  <OperationView key={route.method + route.path} {...route} />
+                  <OperationView key={route.method + route.path} {...route} roles={api['x-roles']} />
                 ))}
               </div>
             </Card>

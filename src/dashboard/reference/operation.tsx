@@ -22,13 +22,15 @@ export function OperationView({
   method,
   path,
   operation,
+  roles,
 }: {
+  roles: Readonly<Record<string, string>>;
   method: string;
   path: string;
   operation: Operation;
 }) {
   const [isOpen, setOpen] = useState(false);
-  const { summary, parameters = [], requestBody, responses } = operation;
+  const { summary, parameters = [], requestBody, responses, 'x-role': role = 'anyone' } = operation;
   return (
     <details class="operation" onToggle={(event) => setOpen(event.currentTarget.open)}>
       <summary>
@@ -39,7 +41,7 @@ export function OperationView({
       {isOpen && (
         <div class="stack">
           <p>
-            Least role: <code>{operation['x-role'] ?? 'anyone'}</code>
+            Least role: <code>{role}</code>. {roles[role]}
           </p>
           {parameters.length > 0 && <h3>Parameters</h3>}
           {parameters.map(({ name, required, schema, ...parameter }) => (
@@ -66,7 +68,7 @@ function BodyView({ title, description, content = {} }: Body & { title: string }
       <h3>{title}</h3>
       <Prose text={description} />
       {Object.entries(content).map(([type, { schema }]) => (
-        <details key={type} open={!/[45]\d\d/.test(title)}>
+        <details key={type} open={!/[45]\d\d|default/.test(title)}>
           <summary>{type}</summary>
           <SchemaView schema={schema} />
         </details>

@@ -1,4 +1,4 @@
-import { loadSession, send, session } from '../api/client.ts';
+import { loadSession, send, session, sessionEnd, signOut } from '../api/client.ts';
 import { link, navigate, useScreen } from '../state/route.ts';
 import { useStore } from '../state/store.ts';
 import { Input, Segmented, useFields } from '../ui/controls.tsx';
@@ -29,6 +29,7 @@ export function Login() {
         <img src="assets/icon.svg" alt="" />
         Polylog
       </h1>
+      <SessionEnd />
       <Card title="Sign in" actions={<Segmented label="Method" options={METHODS} {...bind('method')} />}>
         <Form submit="Sign in" onSubmit={signIn}>
           {method === 'token' ? (
@@ -51,6 +52,16 @@ export function Login() {
   );
 }
 
+export function SessionEnd() {
+  const reason = useStore(sessionEnd);
+  if (reason === undefined) return null;
+  return (
+    <p class="notice warning" role="alert">
+      {reason} Sign in to return to your page.
+    </p>
+  );
+}
+
 export function Account() {
   const current = useStore(session);
   if (!current?.security) return null;
@@ -66,14 +77,7 @@ export function Account() {
       <p class="account optional">
         {current.user} <Badge>{current.role ?? 'no role'}</Badge>
       </p>
-      {current.csrfToken && (
-        <Form
-          inline
-          kind="quiet"
-          submit="Sign out"
-          onSubmit={() => send('POST', 'auth/logout').then(loadSession)}
-        />
-      )}
+      {current.csrfToken && <Form inline kind="quiet" submit="Sign out" onSubmit={signOut} />}
     </>
   );
 }

@@ -2,14 +2,16 @@ export interface Rule {
   id: string;
   source: 'file' | 'runtime';
   user: string;
-  from?: string;
-  effect: 'allow' | 'deny';
+  from?: string | undefined;
+  effect: string;
   operations: string[];
   kind: string;
   name: string;
   prefixed: boolean;
   overridable?: boolean;
 }
+
+type NewRule = Omit<Rule, 'id' | 'source'>;
 
 export const KINDS = {
   topic: 'Kafka topic',
@@ -38,7 +40,7 @@ export const OPERATIONS: Readonly<Record<string, readonly string[]>> = {
   ],
 };
 
-export function describeAccess({ operations, kind, name, prefixed, overridable, from }: Rule): string {
+export function describeAccess({ operations, kind, name, prefixed, overridable, from }: NewRule): string {
   const resource =
     kind === 'cluster'
       ? kind
@@ -46,6 +48,6 @@ export function describeAccess({ operations, kind, name, prefixed, overridable, 
   return `${operations.join(', ')} ${resource}${from ? ` from ${from}` : ''}`;
 }
 
-export function describeRule(rule: Rule): string {
+export function describeRule(rule: NewRule): string {
   return `${rule.effect} ${rule.user} to ${describeAccess(rule)}`;
 }

@@ -1,12 +1,14 @@
 import { useState } from 'preact/hooks';
-import { path, send } from '../api/client.ts';
+import { type ApiError, path, send } from '../api/client.ts';
 import { Checkbox, Input, Select, useFields } from '../ui/controls.tsx';
 import { Action, Confirm } from '../ui/dialog.tsx';
-import { Form } from '../ui/form.tsx';
+import { FieldError } from '../ui/errors.ts';
+import { Confirmation, Form } from '../ui/form.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
+import { ConnectedClients } from './connected-clients.tsx';
 import { describeAccess, describeRule, KINDS, OPERATIONS, type Rule } from './rule-model.ts';
 
 const COLUMNS: Column<Rule>[] = [
@@ -29,7 +31,8 @@ const COLUMNS: Column<Rule>[] = [
           kind="quiet"
           onConfirm={() => send('DELETE', path`access/rules/${rule.id}`)}
         >
-          Delete the rule <b>{describeRule(rule)}</b>? The change also applies to connected clients.
+          This deletes the rule <b>{describeRule(rule)}</b>, and applies to connected clients at once.{' '}
+          <ConnectedClients user={rule.user} />
         </Confirm>
       ),
   },
@@ -63,6 +66,12 @@ export function Rules() {
   );
 }
 
+/** The message names the API's field, which the form shows under another label. */
+function blameField(error: ApiError): never {
+  if (error.field === undefined) throw error;
+  throw new FieldError(error.field, error.message.replace(/^Invalid rule: "\w+" /, ''));
+}
+
 function RuleForm({ close }: { close(): void }) {
   const [values, bind, setValues] = useFields({
     effect: 'allow',
@@ -76,14 +85,23 @@ function RuleForm({ close }: { close(): void }) {
   const { kind, name, from, operations } = values;
   const [isForced, setForced] = useState(false);
   const [warnings, setWarnings] = useState<string[]>();
-  async function save() {
+  function save() {
     if (operations.length === 0) throw new Error('Select at least one operation.');
-    const added = await send<{ warnings?: string[] }>('POST', 'access/rules', {
-      rules: [{ ...values, name: kind === 'cluster' ? '*' : name, from: from || undefined }],
-      force: isForced || undefined,
-    });
-    if (added.warnings === undefined) close();
-    else setWarnings(added.warnings);
+    const rule = { ...values, name: kind === 'cluster' ? '*' : name, from: from || undefined };
+    async function run() {
+      const body = { rules: [rule], force: isForced || undefined };
+      const added = await send<{ warnings?: string[] }>('POST', 'access/rules', body).catch(blameField);
+      if (added.warnings === undefined) close();
+      else setWarnings(added.warnings);
+    }
+    if (values.effect === 'allow') return run();
+    const effect = (
+      <p>
+        The rule <b>{describeRule(rule)}</b> overrides the rules that allow this, and applies to connected
+        clients at once. <ConnectedClients user={values.user} />
+      </p>
+    );
+    return new Confirmation({ label: 'Deny access', effect, run });
   }
   if (warnings !== undefined)
     return (

@@ -3,21 +3,21 @@ import { path, reloadAll, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import type { Page } from '../api/types.ts';
 import { formatTime } from '../format/numbers.ts';
+import { parseQuantity } from '../format/quantities.ts';
 import { Input, useFields } from '../ui/controls.tsx';
 import { Confirm } from '../ui/dialog.tsx';
 import { Form } from '../ui/form.tsx';
+import { QuantityInput } from '../ui/quantity.tsx';
 import { Loaded } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
-
-const DAY_MS = 86_400_000;
 
 export function Tokens({ user, close }: { user: string; close(): void }) {
   const url = path`users/${user}/tokens`;
   const tokens = useApi<Page<{ id: string; label: string; expiresAtMs: number | null }>>(url, 0);
-  const [{ label, days }, bind] = useFields({ label: '', days: '' });
+  const [{ label, expiresAtMs: lifetime }, bind] = useFields({ label: '', expiresAtMs: '' });
   const [secret, setSecret] = useState<string>();
   async function create() {
-    const expiresAtMs = days ? Date.now() + Number(days) * DAY_MS : null;
+    const expiresAtMs = lifetime ? Date.now() + parseQuantity('duration', lifetime) : null;
     setSecret((await send<{ token: string }>('POST', url, { label, expiresAtMs })).token);
     reloadAll();
   }
@@ -44,14 +44,15 @@ export function Tokens({ user, close }: { user: string; close(): void }) {
               },
               {
                 title: '',
-                cell: ({ id }) => (
+                cell: ({ id, label: name }) => (
                   <Confirm
                     label="Revoke"
                     title="Revoke token"
                     kind="quiet"
                     onConfirm={() => send('DELETE', url + path`/${id}`)}
                   >
-                    Programs that use this token lose access.
+                    This revokes 1 token of <b>{user}</b>: <b>{name || id}</b>. Programs that use it lose
+                    access.
                   </Confirm>
                 ),
               },
@@ -62,7 +63,12 @@ export function Tokens({ user, close }: { user: string; close(): void }) {
       <Form submit="Create token" onSubmit={create} onCancel={close}>
         <div class="fields">
           <Input label="Label" {...bind('label')} />
-          <Input label="Lifetime (days)" type="number" placeholder="Unlimited" {...bind('days')} />
+          <QuantityInput
+            kind="duration"
+            label="Lifetime"
+            placeholder="Unlimited, or 90d"
+            {...bind('expiresAtMs')}
+          />
         </div>
       </Form>
     </>

@@ -1,12 +1,14 @@
 import { path, send } from '../api/client.ts';
 import type { Role } from '../api/types.ts';
+import { plural } from '../format/numbers.ts';
 import { Input, Select, useFields } from '../ui/controls.tsx';
 import { Action, Confirm } from '../ui/dialog.tsx';
-import { Form } from '../ui/form.tsx';
+import { Confirmation, Form } from '../ui/form.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
+import { ConnectedClients } from './connected-clients.tsx';
 import { Tokens } from './tokens.tsx';
 
 interface User {
@@ -78,7 +80,8 @@ function UserActions({ user }: { user: User }) {
             kind="quiet"
             onConfirm={() => send('DELETE', path`users/${name}`)}
           >
-            Delete <b>{name}</b> and its tokens? Access rules that name the user remain.
+            This deletes <b>{name}</b> and its {plural(user.tokens.length, 'token')}, and ends its
+            connections. <ConnectedClients user={name} /> Access rules that name the user remain.
           </Confirm>
         </>
       )}
@@ -96,10 +99,19 @@ function UserForm({ user, close }: { user?: User; close(): void }) {
     role: String(user?.role ?? ''),
   });
   const change = { role: role || null, password: password || undefined };
-  const save = () =>
-    user ? send('PATCH', path`users/${name}`, change) : send('POST', 'users', { name, ...change });
+  function save() {
+    if (user === undefined) return send('POST', 'users', { name, ...change }).then(close);
+    const run = () => send('PATCH', path`users/${name}`, change).then(close);
+    if (password === '') return run();
+    const effect = (
+      <p>
+        Programs that use the old password of <b>{name}</b> lose access. <ConnectedClients user={name} />
+      </p>
+    );
+    return new Confirmation({ label: 'Change password', effect, run });
+  }
   return (
-    <Form submit="Save" onSubmit={() => save().then(close)} onCancel={close}>
+    <Form submit="Save" onSubmit={save} onCancel={close}>
       {!user && <Input label="Name" required {...bind('name')} />}
       <Input
         label="Password"

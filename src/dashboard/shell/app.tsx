@@ -1,32 +1,28 @@
 // Chooses between the login form, the API reference and the screens.
 
 import type { ComponentChildren } from 'preact';
-import { useEffect, useErrorBoundary, useState } from 'preact/hooks';
-import { isReachable, loadSession, session } from '../api/client.ts';
+import { useEffect, useErrorBoundary } from 'preact/hooks';
+import { outage, session } from '../api/client.ts';
 import { useApi, useRole, useUnavailableNodes } from '../api/hooks.ts';
 import { ApiReference } from '../reference/api-reference.tsx';
-import { Login } from '../security/login.tsx';
+import { Login, SessionEnd } from '../security/login.tsx';
 import { link, useScreen } from '../state/route.ts';
 import { useStore } from '../state/store.ts';
 import { Failure, Loading } from '../ui/states.tsx';
+import { OutageNotice } from './outage-notice.tsx';
 import { useScreens } from './screens.ts';
+import { useSessionWatch } from './session-watch.ts';
 import { Sidebar } from './sidebar.tsx';
 
-/** Polling the session detects restarts, expiry and role changes. */
-const SESSION_POLL_MS = 2000;
 const REFERENCE = { id: 'docs', title: 'API reference', Screen: ApiReference };
 
 export function App() {
   const current = useStore(session);
-  const [error, setError] = useState<Error>();
+  const error = useSessionWatch();
+  const isDown = useStore(outage) !== undefined;
   const wantsLogin = useScreen() === 'login';
-  useEffect(() => {
-    const load = () => loadSession().catch(setError);
-    void load();
-    const timer = setInterval(() => document.hidden || load(), SESSION_POLL_MS);
-    return () => clearInterval(timer);
-  }, []);
-  if (current === undefined) return <main>{error ? <Failure error={error} /> : <Loading />}</main>;
+  if (current === undefined)
+    return <main>{isDown ? <OutageNotice /> : error ? <Failure error={error} /> : <Loading />}</main>;
   if (current.security && current.user === null && (!current.anonymous || wantsLogin)) return <Login />;
   return <Shell key={current.user} />;
 }
@@ -35,7 +31,7 @@ function Shell() {
   const screens = useScreens();
   const requested = useScreen();
   const isViewer = useRole('viewer');
-  const reachable = useStore(isReachable);
+  const isDown = useStore(outage) !== undefined;
   const { id, title, Screen } = location.pathname.endsWith('/docs')
     ? REFERENCE
     : (screens.find((screen) => screen.id === requested) ?? screens[0]!);
@@ -49,12 +45,9 @@ function Shell() {
         Skip to content
       </button>
       <Sidebar current={id} />
-      <main tabIndex={-1}>
-        {!reachable && (
-          <div class="notice warning" role="alert">
-            Connection to the hub lost. Reconnecting…
-          </div>
-        )}
+      <main tabIndex={-1} class={isDown ? 'stale' : ''}>
+        <OutageNotice />
+        <SessionEnd />
         {isViewer && <DemoNotice />}
         <UnavailableNodes />
         <Boundary key={id}>

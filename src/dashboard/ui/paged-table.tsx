@@ -55,6 +55,8 @@ export function PagedTable<T>({ url, empty, ...table }: TableProps<T> & { url: s
   const page = useApi<Page<T>>(withQuery(listUrl, { cursor: paging.cursors.at(-1) }));
   function emptyState(next: string | null) {
     if (next !== null) return <Empty title="No matches so far">The search continues on the next page.</Empty>;
+    if (paging.cursors.length > 0)
+      return <Empty title="Nothing further">The previous pages have the rest.</Empty>;
     return search ? <Empty title="No matches">No name contains “{search}”.</Empty> : empty;
   }
   return (

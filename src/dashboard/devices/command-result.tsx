@@ -1,0 +1,106 @@
+// The outcomes of a command. They are read from the stored receipts, so its address shows them again later.
+import { path } from '../api/client.ts';
+import { useApi } from '../api/hooks.ts';
+import { formatCount, formatTime, plural } from '../format/numbers.ts';
+import { link, withQuery } from '../state/route.ts';
+import { Badge, Card, Facts, PageHeader } from '../ui/layout.tsx';
+import { Loaded } from '../ui/states.tsx';
+import { type Column, Table } from '../ui/table.tsx';
+
+/** The most that the API lists. */
+const MISSING_MAX = 100_000;
+const TONES = { delivered: 'good', sent: 'good', dropped: 'bad', waiting: 'warning' } as const;
+
+interface Outcome {
+  clientId: string;
+  outcome: string;
+  reason: string | null;
+}
+
+export interface CommandAddress {
+  id: string;
+  mqttTopic: string;
+}
+
+interface Command extends CommandAddress {
+  to: string;
+  timestampMs: number;
+  expiresAtMs: number | null;
+  state: keyof typeof TONES;
+  counts: Record<string, number>;
+  missing: Outcome[];
+  partial: boolean;
+}
+
+const COLUMNS: Column<Outcome>[] = [
+  {
+    title: 'Device',
+    class: 'key',
+    cell: ({ clientId }) => <a href={link('devices', { id: clientId })}>{clientId}</a>,
+  },
+  {
+    title: 'Outcome',
+    class: 'fill wrap',
+    cell: ({ outcome, reason }) => (reason === null ? outcome : `${outcome}: ${reason}`),
+  },
+];
+
+export function commandLink({ id, mqttTopic }: CommandAddress): string {
+  return link('devices', { command: id, mqttTopic });
+}
+
+export function CommandResult({ id, mqttTopic }: { id: string; mqttTopic: string | undefined }) {
+  const resource = useApi<Command>(withQuery(path`commands/${id}`, { mqttTopic, missingMax: MISSING_MAX }));
+  const to = resource.data?.to;
+  const back =
+    to === undefined || to.startsWith('@') ? (
+      <a href={link('devices', { commands: 'groups' })}>← Group commands</a>
+    ) : (
+      <a href={link('devices', { id: to })}>← {to}</a>
+    );
+  return (
+    <>
+      <PageHeader title={to === undefined ? 'Command' : `Command to ${to}`} note={back} />
+      <Loaded resource={resource}>{(command) => <Outcomes command={command} />}</Loaded>
+    </>
+  );
+}
+
+function Outcomes({ command }: { command: Command }) {
+  const { id, mqttTopic, timestampMs, expiresAtMs, state, counts, missing, partial } = command;
+  const totals = Object.entries(counts).flatMap(([name, count]) =>
+    count === 0 ? [] : `${formatCount(count)} ${name}`,
+  );
+  return (
+    <>
+      {partial && (
+        <div class="notice warning">Not all receipts could be read, so fewer devices may be waiting.</div>
+      )}
+      <Card title="Result">
+        <div role="status">
+          <Facts
+            rows={[
+              [
+                'Outcome',
+                <Badge key="outcome" tone={TONES[state]}>
+                  {totals.join(', ') || 'No devices'}
+                </Badge>,
+              ],
+              ['Topic', mqttTopic],
+              ['ID', id],
+              ['Sent', formatTime(timestampMs)],
+              ['Expires', expiresAtMs === null ? undefined : formatTime(expiresAtMs)],
+            ]}
+          />
+        </div>
+      </Card>
+      {missing.length > 0 && (
+        <Card
+          title={`${missing.length === MISSING_MAX ? 'The first ' : ''}${plural(missing.length, 'device')} without the command`}
+        >
+          <Table rows={missing} columns={COLUMNS} keyOf={({ clientId }) => clientId} />
+        </Card>
+      )}
+    </>
+  );
+}
