@@ -5,11 +5,11 @@ import { run } from '../../helpers/child.ts';
 import { type HubProcess, startConfiguredHub } from '../../helpers/hub-process.ts';
 import { mergeToml } from '../../helpers/merge-toml.ts';
 import { addressOf, freePort } from '../../helpers/ports.ts';
-import { until } from '../../helpers/wait.ts';
 import { BROADCAST_TOPIC, deviceContext, deviceNames } from './device.ts';
+import { HEAP_REPORT_OPTIONS, requestHeapReport } from './heap-report.ts';
 import { heapOptions, stopHub } from './hub-target.ts';
 import { openKafkaBackend } from './kafka-backend.ts';
-import type { FleetTarget, HeapReport } from './target.ts';
+import type { FleetTarget } from './target.ts';
 
 /** With a post-quantum key exchange, 1 GiB holds fewer than 9,000 devices. */
 export const SECURED_MEMORY_MIB = 2048;
@@ -52,7 +52,7 @@ export async function startSecuredTarget(options: SecuredTargetOptions): Promise
   if (!text.includes(BROADCAST_TOPIC)) text += BROADCAST_RULE;
   const settings = `server.memory_limit = "${memoryMiB}MiB"\nlog.format = "json"\nkafka.group_initial_rebalance_delay = "0s"`;
   writeFileSync(config, mergeToml(text, settings));
-  const preload = options.reportsHeap ? ['--require', join(import.meta.dirname, 'heap-report.cjs')] : [];
+  const preload = options.reportsHeap ? HEAP_REPORT_OPTIONS : [];
   const start = () => startConfiguredHub(home, config, [...heapOptions(memoryMiB), ...preload], program);
   const hubs = [await start()];
   const { kafkaPort, mqttPort } = hubs[0]!;
@@ -84,12 +84,4 @@ export async function startSecuredTarget(options: SecuredTargetOptions): Promise
     startNode: async () => void hubs.push(await start()),
     close: async () => hubs.pop()?.kill(),
   };
-}
-
-async function requestHeapReport(hub: HubProcess): Promise<HeapReport> {
-  const lines = (): string[] => hub.log().match(/^\{"event":"heap-report".*\}$/gm) ?? [];
-  const earlierCount = lines().length;
-  process.kill(hub.pid, 'SIGUSR2');
-  await until('the hub has reported its heap', () => lines().length > earlierCount);
-  return JSON.parse(lines().at(-1)!);
 }
