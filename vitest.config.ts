@@ -1,4 +1,5 @@
 // The tests that need only Node, with one project for each of their tiers.
+import './test/overwrite-buffers.ts';
 import { defineConfig } from 'vitest/config';
 import { CountReporter } from './test/count-reporter.ts';
 import { LongestFirst } from './test/longest-first.ts';

@@ -206,8 +206,8 @@ export const RENAMES_MAX = 2;
 /** Concurrent background metadata writes, which must not saturate libuv's four threads. */
 export const METADATA_WRITES_MAX = 2;
 
-/** Maximum total size of the free buffers kept in the pool: enough for eight file readers. */
-export const POOL_BYTES_MAX = 8 * 1024 * 1024;
+/** Maximum total size of the free buffers kept in the pool: enough for the blocks of a few large fetches. */
+export const POOL_BYTES_MAX = 24 * 1024 * 1024;
 
 /** Throttled work reports its bytes, and notices a cancellation, at least this often. */
 export const THROTTLE_CHECK_MS = 1;

@@ -177,6 +177,10 @@ export class LogStore {
     ];
   }
 
+  clearPool(): void {
+    this.#store.pool.clear();
+  }
+
   draft(byteLengthHint: number, stagedBytes: number): DraftBatch {
     return new DraftBatch(this.#store.pool, byteLengthHint, stagedBytes);
   }
@@ -303,6 +307,7 @@ export class LogStore {
       // The fence has logged its error, and leaves nothing to save.
       if (error !== fence.error) throw toStorageError(error, `closing ${this.#directory}`);
     } finally {
+      this.#store.pool.close();
       await this.#store.reserveFile?.reclaim();
       await fence.close();
       await index.close().finally(() => this.#lock?.close());

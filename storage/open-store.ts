@@ -98,7 +98,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
   try {
     if (lock !== undefined) await fence.pin('.');
     const { memoryBytes = Infinity } = options;
-    const pool = new BufferPool(scaleToMemory(POOL_BYTES_MAX, memoryBytes));
+    const pool = new BufferPool(scaleToMemory(POOL_BYTES_MAX, memoryBytes), { clock });
     const files = new OpenFiles(rawFileSystem, OPEN_FILES_MAX);
     const segmentFiles = new SegmentFiles(files);
     const { tailCacheBytes = STORE_DEFAULTS.tailCacheBytes, tailCacheAgeMaxMs: ageMaxMs } = options;

@@ -1,6 +1,6 @@
 // The Kafka front end: its listeners, connections and coordinators.
 
-import { BufferPool } from '../../storage/base/buffer-pool.ts';
+import { BufferPool, powersOfTwoUpTo } from '../../storage/base/buffer-pool.ts';
 import { thread } from '../../storage/base/scheduler.ts';
 import { AddressCounts } from '../net/address-counts.ts';
 import { Listener, type Peer } from '../net/listener.ts';
@@ -47,8 +47,10 @@ import { type TransactionStatistics, transactionStatistics } from './transaction
 import { createTransactionAdmin } from './transactions/transaction-admin.ts';
 import { WireWriter } from './wire/writer.ts';
 
-/** Free buffers for requests. As garbage, they would cause a full collection for every 64 MiB produced. */
-const FRAME_POOL_BYTES_MAX = 8 * 1024 * 1024;
+/** Free buffers for requests, responses and encoded ranges. */
+const POOL_BYTES_MAX = 32 * 1024 * 1024;
+/** A Produce request for several partitions often has several MiB. */
+const POOLED_SIZES = powersOfTwoUpTo(16 * 1024 * 1024);
 /** Number of idle checks per idle timeout. */
 const IDLE_CHECKS_PER_TIMEOUT = 4;
 
@@ -72,6 +74,7 @@ export async function openKafkaContext(
   const offsets = new GroupOffsets(hub, groups, settings.offsets);
   const transactionalOffsets = new TransactionalOffsets(hub, groups, offsets, settings.pendingOffsets);
   const transactions = await TransactionCoordinator.open(hub, settings.transactions, transactionalOffsets);
+  const pool = new BufferPool(hub.memory.scale(POOL_BYTES_MAX), { sizes: POOLED_SIZES, clock: hub.clock });
   return {
     hub,
     settings,
@@ -86,7 +89,7 @@ export async function openKafkaContext(
     shareSessions: new ShareSessions(),
     apis: APIS,
     encoder: new BatchEncoder(),
-    rangeCache: new EncodedRangeCache(hub.clock, hub.memory.scale(CACHE_BYTES_MAX), (bytes) =>
+    rangeCache: new EncodedRangeCache(hub.clock, pool, hub.memory.scale(CACHE_BYTES_MAX), (bytes) =>
       hub.keepElsewhere(bytes),
     ),
     cursor: hub.cursor(),
@@ -105,8 +108,8 @@ export class KafkaFrontEnd implements FrontEnd {
   readonly transactions: TransactionAdmin;
   readonly #kafka: KafkaContext;
   readonly #apis: ApiIndex;
-  readonly #framePool: BufferPool;
-  readonly #writer = new WireWriter();
+  readonly #pool: BufferPool;
+  readonly #writer: WireWriter;
   readonly #addresses: AddressCounts;
   readonly #source: SocketSource | undefined;
   readonly #listeners = new Map<string, Listener>();
@@ -124,8 +127,12 @@ export class KafkaFrontEnd implements FrontEnd {
     this.counters = kafka.counters;
     this.#apis = new ApiIndex(kafka.apis);
     kafka.hub.memory.buffers.requestBytesMax = kafka.settings.requestBytesMax;
-    this.#framePool = new BufferPool(kafka.hub.memory.scale(FRAME_POOL_BYTES_MAX));
-    kafka.hub.memory.pressure.caches.add(() => kafka.rangeCache.clear());
+    this.#pool = kafka.rangeCache.pool;
+    this.#writer = new WireWriter(this.#pool);
+    kafka.hub.memory.pressure.caches.add(() => {
+      kafka.rangeCache.clear();
+      this.#pool.clear();
+    });
     this.#addresses = new AddressCounts(() => kafka.settings.connectionsPerAddressMax);
     this.groups = createGroupAdmin({
       store: kafka.groups.store,
@@ -219,7 +226,7 @@ export class KafkaFrontEnd implements FrontEnd {
       {
         kafka_encoded: this.#kafka.rangeCache,
         kafka_connections: this.#kafka.hub.memory.buffers,
-        kafka_free: { byteLength: this.#framePool.bytes, bytesMax: this.#framePool.bytesMax },
+        kafka_free: { byteLength: this.#pool.bytes, bytesMax: this.#pool.bytesMax },
       },
       sink,
     );
@@ -274,7 +281,7 @@ export class KafkaFrontEnd implements FrontEnd {
       apis: this.#apis,
       oldRequests,
       writer: this.#writer,
-      framePool: this.#framePool,
+      framePool: this.#pool,
       onClosed: (closed) => connections.delete(closed),
     });
     connections.add(connection);

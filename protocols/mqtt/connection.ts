@@ -411,6 +411,13 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
       this.#discardInput(chunk);
       return;
     }
+    // The bytes behind a large packet would otherwise be copied into its buffer, and out of it again.
+    const { missingBytes } = this.#input;
+    if (missingBytes > 0 && missingBytes < chunk.length) {
+      this.#receive(chunk.subarray(0, missingBytes));
+      this.#receive(chunk.subarray(missingBytes));
+      return;
+    }
     const nowMs = this.context.hub.clock.now();
     this.pauseMs = nowMs - this.receivedAtMs;
     this.receivedAtMs = nowMs;

@@ -1,4 +1,5 @@
 // The open connections of the MQTT front end, and their shared output buffers.
+import type { Clock } from '../../storage/base/environment.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import { timers } from '../../storage/base/timers.ts';
 import type { AffectedClients } from '../port/index.ts';
@@ -16,7 +17,7 @@ export const ENDS_PER_TURN = 128;
 const CLUSTER_ENDS_PER_TURN = 16;
 
 export class Connections implements ConnectionHost {
-  readonly buffers = new OutputBuffers();
+  readonly buffers: OutputBuffers;
   // Flushing after the event loop's I/O phase coalesces output into one write per client.
   readonly flushQueue = new FlushQueue((flush) => timers.setImmediate(flush));
   readonly #open = new Set<Connection>();
@@ -25,7 +26,8 @@ export class Connections implements ConnectionHost {
   readonly #closeListeners = new Set<(connection: Connection) => void>();
   readonly #endsPerTurn: number;
 
-  constructor(isCluster: boolean) {
+  constructor(isCluster: boolean, clock: Clock) {
+    this.buffers = new OutputBuffers(clock);
     this.#endsPerTurn = isCluster ? CLUSTER_ENDS_PER_TURN : ENDS_PER_TURN;
   }
 

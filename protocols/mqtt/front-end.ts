@@ -149,7 +149,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#hub = hub;
     this.#options = options;
     this.#hooks = hooks;
-    this.#connections = new Connections(hub.cluster.multiNode !== undefined);
+    this.#connections = new Connections(hub.cluster.multiNode !== undefined, hub.clock);
     this.#addresses = new AddressCounts(() => options.connectionsPerAddressMax, REJECTING_PER_ADDRESS_MAX);
   }
 
@@ -303,6 +303,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     // If the context never opened, there is nothing more to close.
     const context = await this.#opening?.catch(() => undefined);
     this.#cacheTimer?.cancel();
+    this.#connections.buffers.pool.close();
     this.#backfill?.close();
     this.#added?.close();
     await this.#bridges?.close();
@@ -350,6 +351,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       scopes.clearCache();
     };
     hub.memory.pressure.caches.add(clearCaches);
+    hub.memory.pressure.caches.add(() => this.#connections.buffers.pool.clear());
     const clearCachesLater = () => {
       this.#cacheTimer = hub.clock.setTimer(CACHE_LIFETIME_MS, () => {
         clearCaches();

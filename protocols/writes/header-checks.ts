@@ -38,9 +38,12 @@ export function ignoredHeadersOf({ topics }: Hub, kafkaTopic: string): IgnoredHe
   return first && ignoredByTopic.get(first);
 }
 
-/** False if {@link checkHeaders} would ignore all of the encoded, uncompressed records. */
-export function mayHaveCheckedHeaders(records: Buffer): boolean {
-  return records.includes(MQTT_PREFIX) || records.includes(RECEIPT_HEADER);
+/** Whether a header of this name can control routing or delivery. Other headers matter only beside such a one. */
+export function isControlName(bytes: Uint8Array, start: number, end: number): boolean {
+  return (
+    nameIs(MQTT_PREFIX, bytes, start, Math.min(end, start + MQTT_PREFIX.length)) ||
+    nameIs(RECEIPT_HEADER, bytes, start, end)
+  );
 }
 
 /** Returns the header's name, without allocating, if {@link checkHeaders} reads that header. */

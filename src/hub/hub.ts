@@ -283,6 +283,7 @@ export class LocalHub implements Hub {
     this.random = options.random;
     this.log = options.log;
     this.memory = createMemoryBudget(options.clock, options.memory?.totalBytes);
+    this.memory.pressure.caches.add(() => this.#store.clearPool());
     this.topicIndex = new HubTopicIndex(this, databaseOf(options.store));
     this.topicIndex.startSweeping();
     this.schemas = new LazySchemas(this);

@@ -21,6 +21,8 @@ interface TimeLookupOptions {
 }
 
 const LOOKUP_READ_BYTES = 64 * 1024;
+/** The record is usually within one index interval of its entry, and every batch that is read must be verified. */
+const FIRST_READ_BYTES = 4 * 1024;
 
 export class TimeLookup {
   readonly #options: TimeLookupOptions;
@@ -146,7 +148,8 @@ export class TimeLookup {
   ): Promise<TimestampedOffset | undefined> {
     const cursor = new BatchCursor();
     for (let offset = fromOffset; offset < upTo; ) {
-      const range = await this.#options.partition.read(offset, LOOKUP_READ_BYTES, upTo);
+      const maxBytes = offset === fromOffset ? FIRST_READ_BYTES : LOOKUP_READ_BYTES;
+      const range = await this.#options.partition.read(offset, maxBytes, upTo);
       if (range.end === range.start) return undefined;
       cursor.reset(range);
       while (cursor.nextBatch()) {

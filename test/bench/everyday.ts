@@ -159,7 +159,9 @@ function printRows(rows: Awaited<ReturnType<typeof measure>>): void {
     ];
     if (TARGET_PEERS.includes(broker)) cells.push(`target ${TARGETS[load]}`);
     if (seconds !== undefined)
-      cells.push(`${fullCollections} full collections in ${seconds.toFixed(1)} s, peak ${peakMiB?.toFixed()} MiB`);
+      cells.push(
+        `${fullCollections} full collections in ${seconds.toFixed(1)} s, peak ${peakMiB?.toFixed()} MiB`,
+      );
     printLine(cells.join('  '));
   }
 }

@@ -1,4 +1,5 @@
 // `npm run test:browser`: drives the dashboard in Chromium against the built hub.
+import '../overwrite-buffers.ts';
 import { defineConfig } from 'vitest/config';
 import { CountReporter } from '../count-reporter.ts';
 import { TIERS } from '../tiers.ts';

@@ -1,5 +1,6 @@
 // `npm run test:cluster`. Without options, it runs the cases (*.cluster.ts) and one round of each fault. With options,
 // it runs only fault rounds.
+import '../overwrite-buffers.ts';
 import { ok } from 'node:assert/strict';
 import { join } from 'node:path';
 import { inspect } from 'node:util';

@@ -1,4 +1,5 @@
 // The cases of `npm run test:cluster`, which need etcd and the built hub.
+import '../overwrite-buffers.ts';
 import { defineConfig } from 'vitest/config';
 import { CountReporter } from '../count-reporter.ts';
 import { TIERS } from '../tiers.ts';

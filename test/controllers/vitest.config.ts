@@ -1,4 +1,5 @@
 // `npm run test:controllers`: Home Assistant, ESPHome's command and Node-RED, set up as the manual says.
+import '../overwrite-buffers.ts';
 import { defineConfig } from 'vitest/config';
 import { CountReporter } from '../count-reporter.ts';
 import { TIERS } from '../tiers.ts';

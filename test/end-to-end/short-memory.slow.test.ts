@@ -3,6 +3,7 @@ import { expect, it, vi } from 'vitest';
 import { ERROR_CODES } from '../../protocols/kafka/error-codes.ts';
 import { EncodedRangeCache } from '../../protocols/kafka/fetch/encoded-range-cache.ts';
 import { SHORT_MEMORY_CONNECTIONS } from '../../protocols/net/connection-slots.ts';
+import { BufferPool } from '../../storage/base/buffer-pool.ts';
 import { KafkaSocket } from '../helpers/kafka-socket.ts';
 import { publishPacket } from '../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../helpers/raw-mqtt.ts';
@@ -43,7 +44,11 @@ it('refuses new state and connections, serves existing state, and recovers', asy
 
   pressure.isShort = true;
   const clearRanges = vi.spyOn(EncodedRangeCache.prototype, 'clear');
+  const clearPool = vi.spyOn(BufferPool.prototype, 'clear');
   for (const empty of pressure.caches) empty();
+  // The pools of the log, of Kafka and of MQTT.
+  expect(new Set(clearPool.mock.contexts).size).toBe(3);
+  clearPool.mockRestore();
   expect(clearRanges).toHaveBeenCalledOnce();
   clearRanges.mockRestore();
   expect(await use('old')).toEqual([0, 0]);

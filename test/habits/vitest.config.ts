@@ -1,4 +1,5 @@
 // `npm run test:habits`: the habits of real devices, against a generated fleet and against Mosquitto.
+import '../overwrite-buffers.ts';
 import { defineConfig } from 'vitest/config';
 import { CountReporter } from '../count-reporter.ts';
 import { TIERS } from '../tiers.ts';

@@ -1,6 +1,7 @@
 // `npm run test:interop` tests the built hub with third-party clients and tools. Skipped cases are listed with a
 // reason. The last line is `N passed, N failed`; the run fails if no case could run.
 
+import '../overwrite-buffers.ts';
 import { Child, describeRunning, killChildrenExcept, runningChildren } from '../helpers/child.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { avroCompatibility } from './avro-compatibility.ts';

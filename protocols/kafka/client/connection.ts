@@ -1,6 +1,7 @@
 // The client side of one connection to a Kafka broker.
 import { connect, isIP, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
+import { BufferPool } from '../../../storage/base/buffer-pool.ts';
 import { connectAttempts } from '../../net/connect-attempts.ts';
 import { ScramClient } from '../../net/scram-client.ts';
 import type { ScramMechanism } from '../../port/index.ts';
@@ -57,6 +58,8 @@ interface PendingRequest {
   reject(error: Error): void;
 }
 
+const FREE_BYTES_MAX = 8 * 1024 * 1024;
+
 export class ClientConnection {
   /** Await this before the first request. */
   readonly connected: Promise<void>;
@@ -65,7 +68,7 @@ export class ClientConnection {
   readonly #options: ClientOptions;
   readonly #socket: Socket;
   readonly #frames: FrameReader;
-  readonly #writer = new WireWriter();
+  readonly #writer = new WireWriter(new BufferPool(FREE_BYTES_MAX));
   /** In request order, which is also response order. */
   readonly #inFlight: PendingRequest[] = [];
   #correlationId = 0;

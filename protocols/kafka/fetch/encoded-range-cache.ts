@@ -6,8 +6,10 @@
 //
 // An entry is valid only for the Partition object, leader epoch and compaction count that its records were read under.
 // Retention and DeleteRecords need no invalidation: the log start offset is checked before each lookup.
+
+import type { BufferPool } from '../../../storage/base/buffer-pool.ts';
 import type { AbortedTransaction, Clock, Partition, Timer, Visibility } from '../../port/index.ts';
-import { type RefCountedBytes, RefCountedPool } from '../wire/ref-counted-bytes.ts';
+import { RefCountedBytes } from '../wire/ref-counted-bytes.ts';
 
 /**
  * Total cache size, excluding evicted ranges still held by responses. Consumers of one partition drift apart: ten of
@@ -24,8 +26,6 @@ const RECENT_OFFSETS_MAX = 16;
 const UNUSED_ENTRIES_MAX = 64;
 /** Limit on prefetched bytes, including prefetches in progress. Prefetching is skipped at the limit. */
 const PREFETCH_BYTES_MAX = 8 * 1024 * 1024;
-/** Limit on free buffers pooled for reuse. */
-const SPARE_BYTES_MAX = 4 * 1024 * 1024;
 /** A consumer counts as sequential after this many full responses that each start where the previous one ended. */
 const SEQUENTIAL_RESPONSES_MIN = 2;
 
@@ -94,16 +94,21 @@ export class EncodedRangeCache {
   #newest: Entry | undefined;
   #bytes = 0;
   #prefetchBytes = 0;
-  readonly pool = new RefCountedPool(SPARE_BYTES_MAX);
+  readonly pool: BufferPool;
   #sweepTimer: Timer | undefined;
 
-  /** @param onResize receives each change in the cache size, in bytes */
+  /**
+   * @param pool is closed with the cache
+   * @param onResize receives each change in the cache size, in bytes
+   */
   constructor(
     clock: Pick<Clock, 'monotonic' | 'setTimer'>,
+    pool: BufferPool,
     bytesMax = CACHE_BYTES_MAX,
     onResize: (bytes: number) => void = () => {},
   ) {
     this.#clock = clock;
+    this.pool = pool;
     this.bytesMax = bytesMax;
     this.#onResize = onResize;
   }
@@ -114,6 +119,7 @@ export class EncodedRangeCache {
 
   close(): void {
     this.#sweepTimer?.cancel();
+    this.pool.close();
   }
 
   get byteLength(): number {
@@ -261,7 +267,7 @@ export class EncodedRangeCache {
   }
 
   copyToPool(range: EncodedRange): CachedRange {
-    const ref = this.pool.copy(range.bytes);
+    const ref = RefCountedBytes.copy(this.pool, range.bytes);
     return { ...range, bytes: ref.bytes, ref };
   }
 

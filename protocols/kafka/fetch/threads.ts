@@ -3,9 +3,10 @@
 // plus one continuation per thread.
 
 import type { Worker } from 'node:worker_threads';
+import type { BufferPool } from '../../../storage/base/buffer-pool.ts';
 import type { MemoryPressure } from '../../../storage/base/memory-budget.ts';
 import type { Clock, FileSpan, Hub, Logger, Timer } from '../../port/index.ts';
-import { RefCountedBytes, type RefCountedPool } from '../wire/ref-counted-bytes.ts';
+import { RefCountedBytes } from '../wire/ref-counted-bytes.ts';
 import type { EncodedSpan, EncodeJob, EncodeReply } from './span-encoding.ts';
 
 /** A thread stops when it has had no job for one whole interval. */
@@ -68,7 +69,7 @@ export class FetchThreads {
    * Encodes up to `bytesMax` bytes into a buffer from `pool`. Resolves only when no thread can use the span's descriptor
    * any more.
    */
-  async encode(span: FileSpan, bytesMax: number, pool: RefCountedPool): Promise<ThreadResult> {
+  async encode(span: FileSpan, bytesMax: number, pool: BufferPool): Promise<ThreadResult> {
     const thread = this.#selectThread();
     return thread && this.#run(thread, { span, isContinuation: false, bytesMax }, pool);
   }
@@ -77,7 +78,7 @@ export class FetchThreads {
    * Like {@link encode}, but for the range after the one that a thread is encoding from the start of `span`. That thread
    * then need not wait for the main thread between the two. Does nothing if the thread has other work.
    */
-  async encodeNext(span: FileSpan, bytesMax: number, pool: RefCountedPool): Promise<ThreadResult> {
+  async encodeNext(span: FileSpan, bytesMax: number, pool: BufferPool): Promise<ThreadResult> {
     if (this.#pressure.isTight) return undefined;
     for (const thread of this.#threads) {
       const job = thread.jobs.length === 1 ? thread.jobs[0] : undefined;
@@ -87,9 +88,9 @@ export class FetchThreads {
     return undefined;
   }
 
-  async #run(thread: Thread, job: Omit<EncodeJob, 'memory'>, pool: RefCountedPool): Promise<ThreadResult> {
+  async #run(thread: Thread, job: Omit<EncodeJob, 'memory'>, pool: BufferPool): Promise<ThreadResult> {
     const { span, isContinuation, bytesMax } = job;
-    const memory = pool.acquire(bytesMax).buffer as ArrayBuffer;
+    const memory = pool.take(bytesMax).buffer as ArrayBuffer;
     thread.worker.postMessage({ span, isContinuation, memory, bytesMax } satisfies EncodeJob, [memory]);
     thread.wasUsed = true;
     const position = isContinuation ? undefined : span.position;
@@ -99,7 +100,7 @@ export class FetchThreads {
     if (reply === undefined) return undefined;
     const { encoded } = reply;
     if (encoded === undefined) {
-      pool.recycle(Buffer.from(reply.memory));
+      pool.release(Buffer.from(reply.memory));
       return undefined;
     }
     this.#encodedBytes += encoded.byteLength;

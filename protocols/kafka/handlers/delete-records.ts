@@ -8,6 +8,7 @@ import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts
 import { reportInternalError } from '../internal-errors.ts';
 import { DeleteRecordsRequest, DeleteRecordsResponse } from '../messages/delete-records.ts';
 import { namesUnknownPartition } from '../metadata-sync.ts';
+import { mapPartitions } from '../requests/map-partitions.ts';
 import { auditPartitions } from '../security/audit.ts';
 
 const HIGH_WATERMARK = -1;
@@ -37,19 +38,11 @@ export const deleteRecords = defineApi({
   async handle(request, call): Promise<DeleteRecordsResponse> {
     const { clock } = call.kafka.hub;
     const deadlineMs = clock.monotonic() + request.timeoutMs;
-    const topics: DeleteRecordsResponse['topics'][number][] = [];
-    for (const { name, partitions } of request.topics) {
-      const results: PartitionResult[] = [];
-      for (let from = 0; from < partitions.length; from += CONCURRENCY) {
-        // Keep at least 1 ms, because 0 disables the timeout.
-        const timeoutMs = request.timeoutMs <= 0 ? 0 : Math.max(1, deadlineMs - clock.monotonic());
-        const chunk = partitions.slice(from, from + CONCURRENCY);
-        results.push(
-          ...(await Promise.all(chunk.map((item) => deleteInPartition(call, name, item, timeoutMs)))),
-        );
-      }
-      topics.push({ name, partitions: results });
-    }
+    const topics = await mapPartitions(request.topics, CONCURRENCY, (name, item) => {
+      // Keep at least 1 ms, because 0 disables the timeout.
+      const timeoutMs = request.timeoutMs <= 0 ? 0 : Math.max(1, deadlineMs - clock.monotonic());
+      return deleteInPartition(call, name, item, timeoutMs);
+    });
     return { topics };
   },
 });

@@ -9,6 +9,7 @@ import { reportInternalError } from '../internal-errors.ts';
 import { checkLeadership } from '../leadership.ts';
 import { ListOffsetsRequest, ListOffsetsResponse } from '../messages/list-offsets.ts';
 import { namesUnknownPartition } from '../metadata-sync.ts';
+import { mapPartitions } from '../requests/map-partitions.ts';
 
 const LATEST = -1;
 const EARLIEST = -2;
@@ -25,9 +26,16 @@ const SENTINEL_VERSION_MIN: ReadonlyMap<number, number> = new Map([
 const NOT_AVAILABLE_VERSION_MIN = 5;
 const READ_COMMITTED = 1;
 const ISOLATION_LEVELS: ReadonlySet<number> = new Set([0, READ_COMMITTED]);
+/** Lookups in progress per request. Each may read a batch from a file. */
+const CONCURRENCY = 32;
 
 type PartitionRequest = ListOffsetsRequest['topics'][number]['partitions'][number];
 type PartitionResult = ListOffsetsResponse['topics'][number]['partitions'][number];
+
+interface DistinctPartition {
+  readonly partition: PartitionRequest;
+  readonly isRepeated: boolean;
+}
 
 export const listOffsets = defineApi({
   key: 2,
@@ -39,37 +47,25 @@ export const listOffsets = defineApi({
   needsSync: namesUnknownPartition,
   async handle(request, call): Promise<ListOffsetsResponse> {
     const upTo = request.isolationLevel === READ_COMMITTED ? 'lastStable' : 'highWatermark';
-    const topics: ListOffsetsResponse['topics'][number][] = [];
-    for (const { name, partitions } of request.topics) {
-      const duplicateIndexes = findDuplicateIndexes(partitions);
-      const results: PartitionResult[] = [];
-      for (const partition of distinctPartitions(partitions)) {
-        const isInvalid =
-          duplicateIndexes.has(partition.partitionIndex) || !ISOLATION_LEVELS.has(request.isolationLevel);
-        results.push(
-          isInvalid
-            ? failure(partition, ERROR_CODES.INVALID_REQUEST)
-            : await listPartition(call, name, partition, upTo),
-        );
-      }
-      topics.push({ name, partitions: results });
-    }
+    const isLevelValid = ISOLATION_LEVELS.has(request.isolationLevel);
+    const requested = request.topics.map(({ name, partitions }) => ({
+      name,
+      partitions: distinct(partitions),
+    }));
+    const topics = await mapPartitions(requested, CONCURRENCY, async (name, { partition, isRepeated }) => {
+      if (isRepeated || !isLevelValid) return failure(partition, ERROR_CODES.INVALID_REQUEST);
+      await call.resources.yieldIfDue();
+      return listPartition(call, name, partition, upTo);
+    });
     return { topics };
   },
 });
 
-function findDuplicateIndexes(partitions: readonly PartitionRequest[]): ReadonlySet<number> {
-  const seen = new Set<number>();
-  const duplicateIndexes = new Set<number>();
-  for (const { partitionIndex } of partitions) {
-    if (seen.has(partitionIndex)) duplicateIndexes.add(partitionIndex);
-    seen.add(partitionIndex);
-  }
-  return duplicateIndexes;
-}
-
-function distinctPartitions(partitions: readonly PartitionRequest[]): Iterable<PartitionRequest> {
-  return new Map(partitions.map((partition) => [partition.partitionIndex, partition])).values();
+function distinct(partitions: readonly PartitionRequest[]): DistinctPartition[] {
+  const byIndex = new Map<number, DistinctPartition>();
+  for (const partition of partitions)
+    byIndex.set(partition.partitionIndex, { partition, isRepeated: byIndex.has(partition.partitionIndex) });
+  return [...byIndex.values()];
 }
 
 async function listPartition(

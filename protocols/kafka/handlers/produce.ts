@@ -9,6 +9,7 @@
 // `timeoutMs` limits the wait for other replicas. The store's watchdog fails stalled local writes.
 
 import assert from 'node:assert/strict';
+import { freeBuffer } from '../../../storage/base/free-buffer.ts';
 import { PRODUCER_QUOTAS } from '../../access/quota-wait.ts';
 import type {
   Acks,
@@ -105,6 +106,8 @@ const UNCHECKED_BYTES_MAX = 128 * 1024;
  * copy does not pay for librdkafka's default of 10,000, but 1 MiB can hold 100,000, and more if it is compressed.
  */
 const DRAFT_RECORDS_MIN = 32_768;
+/** Smaller output is cheaper to leave to the garbage collector. */
+const FREED_OUTPUT_BYTES_MIN = 16 * 1024;
 const UNCONFIRMED: AppendRejected = { refused: 'not-leader', message: 'This node may have been deposed.' };
 
 type PartitionData = ProduceRequest['topicData'][number]['partitionData'][number];
@@ -142,7 +145,13 @@ interface CheckedItem {
   /** Set once the values have been validated. */
   schemaCheck: SchemaCheck | undefined;
   /** Set if the records have been decoded ahead of the append. */
-  draft: { readonly records: RecordDraft; readonly hasLogAppendTime: boolean } | undefined;
+  draft:
+    | {
+        readonly records: RecordDraft;
+        readonly hasLogAppendTime: boolean;
+        readonly hasControlHeaders: boolean;
+      }
+    | undefined;
   hasAwaitedRedirects: boolean;
 }
 
@@ -457,8 +466,13 @@ async function fillDraft(checkedItem: CheckedItem, recordBytes: Buffer, records:
     toWriteOptions(checkedItem, timestamps),
   );
   try {
-    while (!parts.next().done) await state.call.resources.yieldIfDue();
-    checkedItem.draft = { records, hasLogAppendTime: timestamps.logAppendTimeMs >= 0 };
+    let part = parts.next();
+    for (; !part.done; part = parts.next()) await state.call.resources.yieldIfDue();
+    checkedItem.draft = {
+      records,
+      hasLogAppendTime: timestamps.logAppendTimeMs >= 0,
+      hasControlHeaders: part.value,
+    };
   } catch (error) {
     // The append reports invalid records, unless it finds that the batch is a duplicate or is not authorized.
     if (!(error instanceof RecordsError)) throw error;
@@ -494,8 +508,12 @@ function decompressAndAppend(checkedItem: CheckedItem): Promise<void> | undefine
       lease.release();
       return retryAfter(quotaWait, state, item);
     }
-    const keep = (): void =>
-      item.appended ? lease.keepUntil(item.appended.acknowledged, recordBytes.length) : lease.release();
+    const keep = (): void => {
+      if (item.appended) lease.keepUntil(item.appended.acknowledged, recordBytes.length);
+      else lease.release();
+      // The codecs allocate their output. As garbage, it would cause several full collections per second.
+      if (!state.hasSharedViews && recordBytes.length >= FREED_OUTPUT_BYTES_MIN) freeBuffer(recordBytes);
+    };
     const pending = validateAndAppend(checkedItem, recordBytes);
     if (pending === undefined) keep();
     return pending?.then(keep);
@@ -653,11 +671,12 @@ function appendOrdinary(
     draft?.hasLogAppendTime === logAppendTimeMs >= 0 && verdict?.confinedIndexes === undefined;
   const { hub } = state.call.kafka;
   const at = { partition, offset: partition.highWatermark };
-  let mayHaveHeaders = false;
+  let hasControlHeaders = false;
   const appended = partition.append(options, (writer) => {
     if (isDraftCurrent) draft.records.copyTo(writer, logAppendTimeMs);
-    else writeRecords(writer, batch, recordBytes, toWriteOptions(checkedItem, timestamps, verdict));
-    mayHaveHeaders = writer.isMarked;
+    hasControlHeaders = isDraftCurrent
+      ? draft.hasControlHeaders
+      : writeRecords(writer, batch, recordBytes, toWriteOptions(checkedItem, timestamps, verdict));
     if (schemaCheck?.hasPassed !== false) {
       const stored = indexRedirects(
         hub,
@@ -665,14 +684,14 @@ function appendOrdinary(
         at,
         batch,
         recordBytes,
-        mayHaveHeaders,
+        hasControlHeaders,
         hasAwaitedRedirects,
       );
       if (stored !== undefined) throw new PendingRedirects(stored);
     }
     schemaCheck?.enforce();
   });
-  if (mayHaveHeaders && appended.refused === undefined && appended.duplicate !== true)
+  if (hasControlHeaders && appended.refused === undefined && appended.duplicate !== true)
     checkBatchHeaders(hub, state.call, partition.topic, batch, recordBytes);
   return appended;
 }

@@ -1,6 +1,6 @@
 // Applies the checks of MQTT headers to a produced batch.
 import type { Hub } from '../../port/index.ts';
-import { checkedName, checkHeaders, mayHaveCheckedHeaders } from '../../writes/header-checks.ts';
+import { checkedName, checkHeaders } from '../../writes/header-checks.ts';
 import type { Payer } from '../../writes/quota.ts';
 import type { RecordBatch } from './record-batch.ts';
 import { resetRecordReader } from './record-mapping.ts';
@@ -14,7 +14,6 @@ export function checkBatchHeaders(
   batch: RecordBatch,
   section: Buffer,
 ): void {
-  if (!mayHaveCheckedHeaders(section)) return;
   for (const reader = resetRecordReader(batch, section); reader.next(); ) {
     const headers = readRoutingHeaders(reader, section, checkedName);
     if (headers === undefined) continue;

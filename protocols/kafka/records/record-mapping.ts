@@ -6,6 +6,7 @@
 import { PLAIN_LIMIT, PLAIN_RECORDS_MAX, PlainRecords } from '../../../storage/base/plain-records.ts';
 import type { Acks, BatchOptions, RecordCursor, RecordRange, RecordWriter } from '../../port/index.ts';
 import { recordAttributes } from '../../records/schema-attribute.ts';
+import { isControlName } from '../../writes/header-checks.ts';
 import { type BatchEncoder, OFFSET_DELTA_MAX } from './batch-encoder.ts';
 import { COMPRESSION, decompress } from './compression.ts';
 import type { DecompressionGate } from './decompression-limits.ts';
@@ -136,15 +137,18 @@ export interface WriteOptions {
   readonly schemaIds?: readonly (Buffer | undefined)[] | undefined;
 }
 
-/** Validates and writes a batch's records inside `Partition.append`. A RecordsError cancels the whole append. */
+/**
+ * Validates and writes a batch's records inside `Partition.append`. A RecordsError cancels the whole append.
+ * @returns whether a record has a control header; see {@link isControlName}
+ */
 export function writeRecords(
   writer: RecordWriter,
   batch: RecordBatch,
   section: Buffer,
   options: WriteOptions = {},
-): void {
+): boolean {
   const reader = resetRecordReader(batch, section);
-  writePart(writer, batch, reader, writer.stage(section), options, 0, batch.recordCount + 1);
+  return writePart(writer, batch, reader, writer.stage(section), options, 0, batch.recordCount + 1);
 }
 
 /** Like {@link writeRecords}, but yields where it can pause. An error lists only some of the invalid records. */
@@ -153,13 +157,16 @@ export function* writeRecordsInParts(
   batch: RecordBatch,
   section: Buffer,
   options: WriteOptions,
-): Generator<void> {
+): Generator<void, boolean> {
   const reader = resetRecordReader(batch, section, new RecordReader());
   const sourceBase = writer.stage(section);
+  let hasControlHeaders = false;
   for (let start = 0; start <= batch.recordCount; start += PLAIN_RECORDS_MAX) {
-    writePart(writer, batch, reader, sourceBase, options, start, start + PLAIN_RECORDS_MAX);
+    if (writePart(writer, batch, reader, sourceBase, options, start, start + PLAIN_RECORDS_MAX))
+      hasControlHeaders = true;
     yield;
   }
+  return hasControlHeaders;
 }
 
 /** Writes the records `[start, end)`. The last part must end beyond the record count, so that trailing bytes are found. */
@@ -171,7 +178,7 @@ function writePart(
   options: WriteOptions,
   start: number,
   end: number,
-): void {
+): boolean {
   const { baseTimestampMs } = batch;
   const logAppendTimeMs = options.logAppendTimeMs ?? -1;
   const earliestTimestampMs = options.earliestTimestampMs ?? Number.NEGATIVE_INFINITY;
@@ -181,6 +188,7 @@ function writePart(
   // As in Kafka, a producer's LogAppendTime flag is an error on a LogAppendTime topic and is otherwise ignored.
   const hasIllegalTimestampType = batch.isLogAppendTime && logAppendTimeMs >= 0;
   const source = writer.staged;
+  let hasControlHeaders = false;
   let keyErrors: readonly InvalidRecord[] = NO_ERRORS;
   let timestampErrors: readonly InvalidRecord[] = NO_ERRORS;
   const acceptsPlainTimes =
@@ -218,6 +226,7 @@ function writePart(
       writer.startRecord(timestampMs, source, keyStart + sourceBase, reader.keyEnd + sourceBase, headerCount);
     while (reader.nextHeader()) {
       const { nameStart, nameEnd, headerValueStart } = reader;
+      hasControlHeaders ||= isControlName(source, nameStart + sourceBase, nameEnd + sourceBase);
       if (headerValueStart < 0) writer.header(source, nameStart + sourceBase, nameEnd + sourceBase, -1, -1);
       else {
         writer.header(
@@ -243,6 +252,7 @@ function writePart(
     throw new RecordsError('invalid-record', 'Compacted topic cannot accept message without key', {
       recordErrors: keyErrors,
     });
+  return hasControlHeaders;
 }
 
 /** Writes the plain records at the start of a part, which usually has no others. Returns the next index. */

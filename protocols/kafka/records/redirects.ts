@@ -40,13 +40,13 @@ export function indexRedirects(
   at: WritePosition,
   batch: RecordBatch,
   section: Buffer,
-  mayHaveHeaders: boolean,
+  hasControlHeaders: boolean,
   isRepeated: boolean,
 ): Promise<unknown> | undefined {
   const mapping = mappingOf(hub);
   const byKey = mapping.indexKeys(topic, at, section);
   const checksKeys = !isRepeated && mapping.unmatchedKeys.watches(topic);
-  if (!checksKeys && !(mayHaveHeaders && mayHaveTopicHeader(section))) return byKey;
+  if (!checksKeys && !(hasControlHeaders && mayHaveTopicHeader(section))) return byKey;
   const writes = new Set([byKey]);
   for (const reader = resetRecordReader(batch, section); reader.next(); ) {
     const headers = readRoutingHeaders(reader, section);

@@ -12,9 +12,8 @@ const LENGTH_BYTES = 4;
 /** Initial capacity of the reassembly buffer. */
 const REASSEMBLY_BYTES_INITIAL = 64 * 1024;
 
-/** The pool rounds sizes up to a power of two, which would waste too much outside this range. */
+/** The pool's smallest buffer would waste too much on a smaller frame. */
 const POOLED_BYTES_MIN = 512;
-const POOLED_BYTES_MAX = 1024 * 1024;
 
 const EMPTY = Buffer.alloc(0);
 
@@ -140,14 +139,21 @@ export class FrameReader {
   }
 
   #poolFor(bytes: number): BufferPool | undefined {
-    return bytes >= POOLED_BYTES_MIN && bytes <= POOLED_BYTES_MAX ? this.#pool : undefined;
+    return bytes >= POOLED_BYTES_MIN ? this.#pool : undefined;
+  }
+
+  #allocate(requiredBytes: number): Buffer {
+    // A free buffer for the whole frame saves the copies of growing, and takes no new memory.
+    const whole =
+      requiredBytes > REASSEMBLY_BYTES_INITIAL ? this.#pool?.takeFree(this.#frameLength) : undefined;
+    const capacity = Math.min(this.#frameLength, Math.max(REASSEMBLY_BYTES_INITIAL, 2 * requiredBytes));
+    return whole ?? this.#poolFor(capacity)?.take(capacity) ?? Buffer.allocUnsafeSlow(capacity);
   }
 
   #reassemble(bytes: number): Buffer | undefined {
     const requiredBytes = this.#reassembledBytes + bytes;
     if (requiredBytes > this.#reassemblyBuffer.length) {
-      const capacity = Math.min(this.#frameLength, Math.max(REASSEMBLY_BYTES_INITIAL, 2 * requiredBytes));
-      const newBuffer = this.#poolFor(capacity)?.take(capacity) ?? Buffer.allocUnsafeSlow(capacity);
+      const newBuffer = this.#allocate(requiredBytes);
       if (this.#reassembledBytes > 0) {
         this.#reassemblyBuffer.copy(newBuffer, 0, 0, this.#reassembledBytes);
         this.#poolFor(this.#reassemblyBuffer.length)?.release(this.#reassemblyBuffer);

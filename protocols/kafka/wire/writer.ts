@@ -4,6 +4,7 @@
 // for long-term use. A large frame gets its own buffer, which is recycled after the socket write to reduce garbage.
 // Shared chunks, which are cached record batches, are not copied but interleaved with the buffer when it is written.
 
+import type { BufferPool } from '../../../storage/base/buffer-pool.ts';
 import { unrepresentable, WireError } from './errors.ts';
 import type { RefCountedBytes } from './ref-counted-bytes.ts';
 
@@ -14,9 +15,6 @@ const SLAB_BYTES_MAX = 64 * 1024;
 const FRAMES_PER_SLAB = 8;
 /** Start a new slab when less than this remains. */
 const FREE_BYTES_MIN = 256;
-/** Large buffers pooled for reuse. */
-const FREE_BUFFERS_MAX = 4;
-const FREE_BUFFER_BYTES_MAX = 4 * 1024 * 1024;
 /** Below this size, copying is cheaper than an extra chunk in the socket write. */
 const ZERO_COPY_BYTES_MIN = 16 * 1024;
 const NO_BYTES = Buffer.alloc(0);
@@ -44,8 +42,13 @@ export class WireWriter {
   #bytes: Buffer = Buffer.allocUnsafeSlow(SLAB_BYTES_MIN);
   #start = 0;
   #position = 0;
-  readonly #freeBuffers: Buffer[] = [];
+  readonly #pool: BufferPool | undefined;
   #sharedChunks: SharedChunk[] = [];
+
+  /** @param pool provides the buffers of large frames */
+  constructor(pool?: BufferPool) {
+    this.#pool = pool;
+  }
 
   /** Bytes written since the last `take`, excluding shared chunks. */
   get length(): number {
@@ -93,10 +96,10 @@ export class WireWriter {
 
   /** Returns a callback that recycles a large output buffer once it is no longer in use. */
   recycleCallback({ buffer }: Buffer): ((error?: Error | null) => void) | undefined {
-    const { byteLength } = buffer;
-    if (byteLength <= SLAB_BYTES_MAX || byteLength > FREE_BUFFER_BYTES_MAX) return undefined;
+    const pool = this.#pool;
+    if (pool === undefined || buffer.byteLength <= SLAB_BYTES_MAX) return undefined;
     return (error) => {
-      if (!error && this.#freeBuffers.length < FREE_BUFFERS_MAX) this.#freeBuffers.push(Buffer.from(buffer));
+      if (!error) pool.release(Buffer.from(buffer));
     };
   }
 
@@ -287,17 +290,17 @@ export class WireWriter {
         ? Buffer.allocUnsafeSlow(
             Math.min(SLAB_BYTES_MAX, Math.max(SLAB_BYTES_MIN, FRAMES_PER_SLAB * requiredBytes)),
           )
-        : (this.#takeFreeBuffer(requiredBytes) ??
-          Buffer.allocUnsafeSlow(Math.max(usedBytes * 2, requiredBytes + SLAB_BYTES_MAX)));
+        : this.#allocateLarge(Math.max(usedBytes * 2, requiredBytes + SLAB_BYTES_MAX));
     newBuffer.set(this.#bytes.subarray(this.#start, this.#position));
+    // Unlike a slab, a large buffer holds no frame that has been taken.
+    if (this.#bytes.length > SLAB_BYTES_MAX) this.#pool?.release(this.#bytes);
     this.#bytes = newBuffer;
     this.#start = 0;
     this.#position = usedBytes;
   }
 
-  #takeFreeBuffer(requiredBytes: number): Buffer | undefined {
-    const index = this.#freeBuffers.findIndex(({ length }) => length >= requiredBytes);
-    return index < 0 ? undefined : this.#freeBuffers.splice(index, 1)[0];
+  #allocateLarge(byteLength: number): Buffer {
+    return this.#pool?.take(byteLength) ?? Buffer.allocUnsafeSlow(byteLength);
   }
 }
 

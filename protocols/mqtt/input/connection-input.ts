@@ -2,7 +2,7 @@
 import type { Context } from '../client.ts';
 import type { Cause } from '../devices/departure.ts';
 import type { Output } from '../output/output.ts';
-import { containsQos0Publish, findFrame, isQos0Publish } from '../packets/framing.ts';
+import { containsQos0Publish, isQos0Publish } from '../packets/framing.ts';
 import { InputBuffer } from '../packets/input-buffer.ts';
 import type { Session } from '../session/session.ts';
 import { ReadAhead, TICKS_PER_TIMEOUT } from './read-ahead.ts';
@@ -14,8 +14,6 @@ interface InputHost extends SlowSender {
   readonly session: Session | undefined;
   readonly output: Output;
 }
-
-const bounds = { bodyStart: 0, bodyEnd: 0 };
 
 export class ConnectionInput extends InputBuffer {
   /** The idle timeout; 0 if there is none. Set when CONNECT is accepted. */
@@ -55,6 +53,13 @@ export class ConnectionInput extends InputBuffer {
     return containsQos0Publish(this.bytes, this.start, this.end) || this.readAhead?.hasQos0Publish === true;
   }
 
+  /** The bytes that a large packet still lacks, if the next chunk continues one; otherwise 0. */
+  get missingBytes(): number {
+    if (this.length === 0 || this.isReadingAhead) return 0;
+    const { packetBytes } = this;
+    return packetBytes < SLOW_PACKET.bytesMin ? 0 : Math.max(0, packetBytes - this.length);
+  }
+
   /** Appends a chunk from the socket, behind any input that has been read ahead. */
   receive(chunk: Buffer): void {
     const { readAhead } = this;
@@ -79,14 +84,12 @@ export class ConnectionInput extends InputBuffer {
     const host = this.#host;
     const { slowPackets, hub } = host.context;
     if (this.#slowPacket === undefined) {
-      findFrame(this.bytes, this.start, this.end, packetBytesMax, bounds);
-      const bytes = bounds.bodyEnd - this.start;
-      if (bytes < SLOW_PACKET.bytesMin) return;
+      const bytes = this.packetBytes;
+      if (bytes < SLOW_PACKET.bytesMin || bytes > packetBytesMax) return;
       const pingMs = this.keepAliveMs / TICKS_PER_TIMEOUT || Number.POSITIVE_INFINITY;
       this.#slowPacket = new SlowPacket(host, host.session!.owner, bytes, pingMs, hub.clock.monotonic());
     }
     slowPackets.noteReceived(this.#slowPacket, chunkBytes);
-    if (this.#slowPacket.state !== 'new') this.packetBytes = this.#slowPacket.bytes;
   }
 
   /** Gives up the turn of a large packet, or the wait for one. */
@@ -94,7 +97,6 @@ export class ConnectionInput extends InputBuffer {
     if (this.#slowPacket === undefined) return;
     this.#host.context.slowPackets.remove(this.#slowPacket);
     this.#slowPacket = undefined;
-    this.packetBytes = 0;
   }
 
   /** Call when the socket has failed while the kernel may have held unread input. */

@@ -177,7 +177,7 @@ export class LastDelivery {
         return isHandled;
       });
     });
-    if (!message.isReferenced) range.release?.();
+    message.endRange(range);
   }
 
   /** Returns false if the client is blocked. */

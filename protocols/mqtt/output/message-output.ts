@@ -116,8 +116,7 @@ export function writeMessage(
   );
   if (isLarge) {
     output.commit(at - start);
-    message.isReferenced = true;
-    output.writeReference(payload.subarray(payloadStart, payloadEnd));
+    output.writeReference(payload.subarray(payloadStart, payloadEnd), message.referencePayload());
     return;
   }
   if (message.isShared && payloadLength >= LOOP_BYTES_MAX) output.bytes.set(message.sharedPayload, at);

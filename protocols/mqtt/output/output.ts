@@ -1,6 +1,8 @@
 // Output buffering for one client. Packets produced in one event-loop iteration are coalesced into one write. A packet
 // shared by many clients is referenced instead of copied if nothing else is pending.
 
+import { BufferPool } from '../../../storage/base/buffer-pool.ts';
+import type { Clock } from '../../../storage/base/environment.ts';
 import { runSliced } from '../../../storage/base/scheduler.ts';
 import { writtenPartOf } from '../../net/sliced-writes.ts';
 import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
@@ -30,30 +32,26 @@ const PAUSED_BYTES_MIN = 4096;
 
 const WRITES_PER_CHECK = 8;
 
+const FREE_BYTES_MAX = 9 * 1024 * 1024;
+
 /** A buffer pool shared by all connections. */
 export class OutputBuffers {
   readonly payloads = new SharedPayloads();
-  readonly #mediumPool: Buffer[] = [];
-  readonly #largePool: Buffer[] = [];
+  readonly pool: BufferPool;
+
+  constructor(clock?: Clock) {
+    this.pool = new BufferPool(FREE_BYTES_MAX, { sizes: [BUFFER_BYTES[1], LARGE_BUFFER_BYTES], clock });
+  }
 
   take(bytes: number): Buffer {
     if (bytes === ACKNOWLEDGEMENT_BYTES) return Buffer.allocUnsafe(ACKNOWLEDGEMENT_BYTES);
     if (bytes <= ACKNOWLEDGEMENT_BUFFER_BYTES) return Buffer.allocUnsafe(ACKNOWLEDGEMENT_BUFFER_BYTES);
     if (bytes <= BUFFER_BYTES[0]) return Buffer.allocUnsafe(BUFFER_BYTES[0]);
-    if (bytes <= BUFFER_BYTES[1]) return this.#mediumPool.pop() ?? Buffer.allocUnsafeSlow(BUFFER_BYTES[1]);
-    if (bytes <= LARGE_CAPACITY) return this.#largePool.pop() ?? Buffer.allocUnsafeSlow(LARGE_BUFFER_BYTES);
-    return Buffer.allocUnsafeSlow(bytes);
+    return bytes <= LARGE_CAPACITY ? this.pool.take(bytes) : Buffer.allocUnsafeSlow(bytes);
   }
 
   isPooled({ length }: Buffer): boolean {
     return length === BUFFER_BYTES[1] || length === LARGE_BUFFER_BYTES;
-  }
-
-  /** Call only after the socket has finished writing the buffer. */
-  release(buffer: Buffer): void {
-    if (buffer.length === BUFFER_BYTES[1] && this.#mediumPool.length < 256) this.#mediumPool.push(buffer);
-    else if (buffer.length === LARGE_BUFFER_BYTES && this.#largePool.length < 64)
-      this.#largePool.push(buffer);
   }
 }
 
@@ -72,7 +70,7 @@ type OnWritten = (error?: Error | null) => void;
 
 interface Chunk {
   readonly bytes: Buffer;
-  /** Set only for a pooled buffer or a shared payload, because a callback costs the socket a tick. */
+  /** Set only for a pooled buffer or a large payload, because a callback costs the socket a tick. */
   readonly onWritten: OnWritten | undefined;
 }
 
@@ -295,14 +293,19 @@ export class Output implements Borrower {
     else if (!this.#closed) this.#addChunk(packets);
   }
 
-  /** Appends bytes without copying them. */
-  writeReference(bytes: Buffer): void {
+  /**
+   * Appends bytes without copying them.
+   * @param onUnused called once nothing reads the bytes any more, unless the output or a write has failed
+   */
+  writeReference(bytes: Buffer, onUnused?: () => void): void {
     if (this.#closed) return;
     if (this.#sharedPacket !== undefined) this.#copyShared(0);
     this.#hasReference = true;
     this.#noteLarge(bytes);
-    const use = bytes.length > RECIPIENT_BYTES ? this.#buffers.payloads.use(bytes, this) : undefined;
-    this.#addChunk(use?.bytes ?? bytes, use?.release);
+    if (bytes.length > RECIPIENT_BYTES) {
+      const use = this.#buffers.payloads.use(bytes, this, onUnused);
+      this.#addChunk(use.bytes, use.release);
+    } else this.#addChunk(bytes, onUnused && unlessFailed(onUnused));
   }
 
   /** Call before the bytes are added. */
@@ -424,7 +427,7 @@ export class Output implements Borrower {
     }
     const grown = this.#buffers.take(neededBytes);
     if (this.#writePosition > 0) this.bytes.copy(grown, 0, 0, this.#writePosition);
-    this.#buffers.release(this.bytes);
+    this.#buffers.pool.release(this.bytes);
     this.#setBuffer(grown);
   }
 
@@ -450,7 +453,9 @@ export class Output implements Borrower {
     if (length === 0) return undefined;
     return {
       bytes: length === bytes.length ? bytes : bytes.subarray(0, length),
-      onWritten: this.#buffers.isPooled(bytes) ? this.#releaserOf(bytes) : undefined,
+      onWritten: this.#buffers.isPooled(bytes)
+        ? unlessFailed(() => this.#buffers.pool.release(bytes))
+        : undefined,
     };
   }
 
@@ -465,13 +470,13 @@ export class Output implements Borrower {
     this.bytes.set(sharedPacket);
     this.#writePosition = sharedPacket.length;
   }
+}
 
-  /** After an error the kernel may still hold the buffer, so it is not reused. */
-  #releaserOf(buffer: Buffer): OnWritten {
-    return (error) => {
-      if (!error) this.#buffers.release(buffer);
-    };
-  }
+/** After an error the kernel may still hold the buffer, so it is not reused. */
+function unlessFailed(release: () => void): OnWritten {
+  return (error) => {
+    if (!error) release();
+  };
 }
 
 const EMPTY = Buffer.alloc(0);

@@ -11,13 +11,15 @@ export interface PayloadUse {
   /** Equal to the bytes that were offered. */
   readonly bytes: Buffer;
   /** Call once, when the bytes have been written or discarded. */
-  release(): void;
+  release(error?: Error | null): void;
 }
 
 interface Payload {
   readonly bytes: Buffer;
   /** The first one is charged. */
   readonly uses: Map<PayloadUse, Borrower>;
+  /** Cleared by a failed write, after which the kernel may still hold the bytes. */
+  onUnused: (() => void) | undefined;
 }
 
 export class SharedPayloads {
@@ -31,10 +33,15 @@ export class SharedPayloads {
     return length - RECIPIENT_BYTES;
   }
 
-  /** @param bytes immutable, and longer than {@link RECIPIENT_BYTES} */
-  use(bytes: Buffer, borrower: Borrower): PayloadUse {
-    const payload = this.#find(bytes) ?? { bytes, uses: new Map() };
-    const use: PayloadUse = { bytes: payload.bytes, release: () => this.#release(payload, use) };
+  /**
+   * @param bytes immutable, and longer than {@link RECIPIENT_BYTES}
+   * @param onUnused called once no output reads `bytes` any more, which may be long after this use has ended
+   */
+  use(bytes: Buffer, borrower: Borrower, onUnused?: () => void): PayloadUse {
+    const equal = this.#find(bytes);
+    if (equal !== undefined) onUnused?.();
+    const payload = equal ?? { bytes, uses: new Map(), onUnused };
+    const use: PayloadUse = { bytes: payload.bytes, release: (error) => this.#release(payload, use, error) };
     if (payload.uses.size === 0) this.#byKey.set(keyOf(bytes), payload);
     else borrower.borrowedBytes += bytes.length - RECIPIENT_BYTES;
     payload.uses.set(use, borrower);
@@ -49,13 +56,16 @@ export class SharedPayloads {
     return isSameMemory || payload.bytes.equals(bytes) ? payload : undefined;
   }
 
-  #release(payload: Payload, use: PayloadUse): void {
+  #release(payload: Payload, use: PayloadUse, error?: Error | null): void {
+    if (error) payload.onUnused = undefined;
     const { bytes, uses } = payload;
     const [first, second] = uses.keys();
     const endedLoan = use === first ? second : use;
     if (endedLoan !== undefined) uses.get(endedLoan)!.borrowedBytes -= bytes.length - RECIPIENT_BYTES;
     uses.delete(use);
-    if (uses.size === 0 && this.#byKey.get(keyOf(bytes)) === payload) this.#byKey.delete(keyOf(bytes));
+    if (uses.size > 0) return;
+    if (this.#byKey.get(keyOf(bytes)) === payload) this.#byKey.delete(keyOf(bytes));
+    payload.onUnused?.();
   }
 }
 

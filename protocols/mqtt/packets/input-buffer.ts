@@ -1,4 +1,7 @@
 // A connection's unparsed input. It grows with the bytes received, never with a declared packet length.
+import { findFrame } from './framing.ts';
+
+const bounds = { bodyStart: 0, bodyEnd: 0 };
 
 export class InputBuffer {
   /**
@@ -8,13 +11,17 @@ export class InputBuffer {
   bytes: Buffer = EMPTY;
   start = 0;
   end = 0;
-  /** The size of the incomplete packet, or 0. The buffer does not grow beyond it in advance. */
-  packetBytes = 0;
   /** The allocation that `bytes` is a prefix of; undefined if there is no spare capacity to append to. */
   #backing: Buffer | undefined;
 
   get length(): number {
     return this.end - this.start;
+  }
+
+  /** The declared size of the first unread packet, or 0 if its header is incomplete or invalid. */
+  get packetBytes(): number {
+    findFrame(this.bytes, this.start, this.end, Number.POSITIVE_INFINITY, bounds);
+    return Math.max(0, bounds.bodyEnd - this.start);
   }
 
   /** The memory that the unread input keeps alive. */
@@ -39,13 +46,14 @@ export class InputBuffer {
     this.bytes = backing.subarray(0, this.end);
   }
 
-  /** Grows by doubling, to amortise copying. */
+  /** Grows by doubling, to amortise copying: first up to the end of the first packet, and then behind it. */
   #ensureCapacity(length: number): Buffer {
     if (this.#backing !== undefined && this.end + length <= this.#backing.length) return this.#backing;
     const neededBytes = this.length + length;
-    const bytesMax =
-      this.packetBytes === 0 ? Number.POSITIVE_INFINITY : Math.max(this.packetBytes, neededBytes);
-    const grown = Buffer.allocUnsafeSlow(Math.min(neededBytes * 2, bytesMax));
+    const { packetBytes } = this;
+    const grown = Buffer.allocUnsafeSlow(
+      neededBytes <= packetBytes ? Math.min(2 * neededBytes, packetBytes) : 2 * neededBytes - packetBytes,
+    );
     this.bytes.copy(grown, 0, this.start, this.end);
     this.end -= this.start;
     this.start = 0;

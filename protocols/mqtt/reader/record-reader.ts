@@ -61,9 +61,9 @@ export class RecordReader extends DecodedRecord {
     this.message.beginRange(range.bytes, range.end);
   }
 
-  /** Releases the range's buffer for reuse, unless a payload in it was sent by reference. */
+  /** Releases the range's buffer for reuse, once no output refers to it. */
   close(range: RecordRange): void {
-    if (!this.message.isReferenced) range.release?.();
+    this.message.endRange(range);
   }
 
   /** See `KafkaTopicName.isFirstLevelOf`. */

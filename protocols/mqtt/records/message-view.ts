@@ -6,7 +6,7 @@ import { RECEIVED_ATTRIBUTE, RECEIVED_BYTES } from '../../../storage/base/receiv
 import { messageAgeMs } from '../../../storage/base/wall-time.ts';
 import { ATTRIBUTE, nameIs } from '../../mapping/attribute-names.ts';
 import { isMqttUtf8 } from '../../mapping/utf8.ts';
-import type { RecordCursor } from '../../port/index.ts';
+import type { RecordCursor, RecordRange } from '../../port/index.ts';
 import { DECODED_HEADERS_MAX } from '../../records/decoded-headers.ts';
 import { EXPIRY_SECONDS_MAX, parseExpirySeconds } from '../../records/expiry-header.ts';
 import { copyBytes, RECIPIENT_BYTES } from '../copy-bytes.ts';
@@ -17,6 +17,7 @@ import type { QoS, Version } from '../packets/publish.ts';
 import type { PublishParts } from '../packets/publish-writer.ts';
 import { encodePublish, publishFirstByte, publishRemainingLength } from '../packets/publish-writer.ts';
 import { type PortableProperties, portableProperties } from './portable-properties.ts';
+import { RangeReferences } from './range-references.ts';
 import { readReceiptId } from './receipt-request.ts';
 import { isReservedName } from './record-mapping.ts';
 
@@ -39,8 +40,8 @@ export class MessageView implements PublishParts {
   payloadEnd = 0;
   /** The message has several recipients, so its QoS 0 packet is encoded once per protocol version. */
   isShared = false;
-  /** A payload in the current range was sent by reference, so the range's buffer cannot be reused. */
-  isReferenced = false;
+  /** Undefined until a payload in the current range is sent by reference. */
+  #references: RangeReferences | undefined;
   rangeNumber = 0;
   rangeBytes: Buffer = EMPTY;
   rangeEnd = 0;
@@ -174,7 +175,19 @@ export class MessageView implements PublishParts {
     this.rangeNumber = ++rangeCount;
     this.rangeBytes = rangeBytes;
     this.rangeEnd = rangeEnd;
-    this.isReferenced = false;
+    this.#references = undefined;
+  }
+
+  /** Keeps the payload valid beyond {@link endRange}. See {@link RangeReferences.add}. */
+  referencePayload(): () => void {
+    this.#references ??= new RangeReferences();
+    return this.#references.add();
+  }
+
+  /** Releases the current range's buffer for reuse, once no output refers to a payload in it. */
+  endRange(range: RecordRange): void {
+    if (this.#references === undefined) range.release?.();
+    else this.#references.releaseWhenUnused(range);
   }
 
   #reset(): void {

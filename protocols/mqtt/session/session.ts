@@ -465,7 +465,8 @@ export class Session implements Recipient {
       ),
       isLarge ? message.payload.subarray(message.payloadStart, message.payloadEnd) : undefined,
     );
-    message.isReferenced ||= isLarge;
+    // A held packet may be discarded, so this reference never ends.
+    if (isLarge) message.referencePayload();
     return true;
   }
 

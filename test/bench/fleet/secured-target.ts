@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { run } from '../../helpers/child.ts';
-import { type HubProcess, startConfiguredHub } from '../../helpers/hub-process.ts';
+import { startConfiguredHub } from '../../helpers/hub-process.ts';
 import { mergeToml } from '../../helpers/merge-toml.ts';
 import { addressOf, freePort } from '../../helpers/ports.ts';
 import { BROADCAST_TOPIC, deviceContext, deviceNames } from './device.ts';

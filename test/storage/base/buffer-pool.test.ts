@@ -4,6 +4,16 @@ import { BufferPool } from '../../../storage/base/buffer-pool.ts';
 
 const KIB = 1024;
 
+/** `sweeps` has the callbacks of the pending timers. */
+function sweptPool() {
+  const sweeps: (() => void)[] = [];
+  const setTimer = (_delayMs: number, sweep: () => void) => {
+    sweeps.push(sweep);
+    return { cancel: () => void sweeps.pop() };
+  };
+  return { pool: new BufferPool(1024 * KIB, { clock: { setTimer } }), sweeps };
+}
+
 it('reuses a released buffer within its size class', () => {
   const pool = new BufferPool(256 * KIB);
   const buffer = pool.take(100 * KIB);
@@ -41,4 +51,45 @@ it('drops a released buffer when full of more recently used sizes', () => {
   pool.release(large);
   expect(pool.bytes).toBe(128 * KIB);
   expect(pool.take(64 * KIB)).not.toBe(large);
+});
+
+it('overwrites a released buffer in tests, and refuses a second release', () => {
+  const pool = new BufferPool(256 * KIB);
+  const buffer = pool.take(4 * KIB).fill('secret');
+  pool.release(buffer);
+  expect(new Set(buffer).size).toBe(1);
+  expect(() => pool.release(buffer)).toThrow('released only once');
+});
+
+it('frees what a sweep interval has not needed, and keeps no timer once it is empty', () => {
+  const { pool, sweeps } = sweptPool();
+  const buffers = Array.from({ length: 3 }, () => pool.take(64 * KIB));
+  for (const buffer of buffers) pool.release(buffer);
+  sweeps.pop()!();
+  expect(pool.bytes).toBe(192 * KIB);
+
+  pool.release(pool.take(64 * KIB));
+  sweeps.pop()!();
+  expect(buffers.map(({ length }) => length)).toEqual([0, 0, 64 * KIB]);
+  expect(pool.bytes).toBe(64 * KIB);
+
+  sweeps.pop()!();
+  expect([pool.bytes, sweeps.length]).toEqual([0, 0]);
+});
+
+it('clearing leaves the buffers that are in use', () => {
+  const pool = new BufferPool(1024 * KIB, { sizes: [16 * KIB, 80 * KIB] });
+  const [free, used] = [pool.take(20 * KIB), pool.take(20 * KIB)];
+  pool.release(free);
+  pool.clear();
+  expect([pool.bytes, free.length, used.length]).toEqual([0, 0, 80 * KIB]);
+});
+
+it('a closed pool keeps no buffer and no timer', () => {
+  const { pool, sweeps } = sweptPool();
+  const [early, late] = [pool.take(KIB), pool.take(KIB)];
+  pool.release(early);
+  pool.close();
+  pool.release(late);
+  expect([pool.bytes, sweeps.length]).toEqual([0, 0]);
 });

@@ -10,6 +10,7 @@ import type { FetchItem } from '../../../../protocols/kafka/fetch/reading.ts';
 import { BatchEncoder } from '../../../../protocols/kafka/records/batch-encoder.ts';
 import { RecordReader } from '../../../../protocols/kafka/records/record-reader.ts';
 import type { Partition, Timer } from '../../../../protocols/port/index.ts';
+import { BufferPool } from '../../../../storage/base/buffer-pool.ts';
 import { SkippingClock, TestClock } from '../../../helpers/clocks.ts';
 import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
@@ -29,6 +30,7 @@ describe('the cache', () => {
     nowMs = 0;
     rangeCache = new EncodedRangeCache(
       { monotonic: () => nowMs, setTimer: () => NO_TIMER },
+      new BufferPool(1 << 22),
       CACHE_MAX * RANGE_BYTES,
     );
     partition = { leaderEpoch: 1, compactionCount: 0 };
@@ -150,7 +152,7 @@ describe('the cache', () => {
 test('entries expire without any fetches', () => {
   const clock = new TestClock();
   let cachedBytes = 0;
-  const rangeCache = new EncodedRangeCache(clock, undefined, (bytes) => {
+  const rangeCache = new EncodedRangeCache(clock, new BufferPool(1 << 22), undefined, (bytes) => {
     cachedBytes += bytes;
   });
   const partition = { leaderEpoch: 1, compactionCount: 0 } as unknown as Partition;
@@ -179,6 +181,7 @@ describe('prefetching', () => {
   beforeEach(() => {
     rangeCache = new EncodedRangeCache(
       { monotonic: () => 0, setTimer: () => NO_TIMER },
+      new BufferPool(1 << 22),
       PREFETCH_MAX * RANGE_BYTES,
     );
   });

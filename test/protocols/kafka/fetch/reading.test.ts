@@ -9,6 +9,7 @@ import {
 } from '../../../../protocols/kafka/fetch/reading.ts';
 import type { FetchedPartition } from '../../../../protocols/kafka/fetch/session.ts';
 import type { Partition, ReadResult, RecordCursor } from '../../../../protocols/port/index.ts';
+import { BufferPool } from '../../../../storage/base/buffer-pool.ts';
 
 const RANGE_BYTES = 100;
 const RANGE_OFFSETS = 10;
@@ -76,7 +77,10 @@ function fetchOf(read: (range: ReadResult) => ReadResult) {
     heldPerByteMax: 1,
     isById: false,
     cursor,
-    rangeCache: new EncodedRangeCache({ monotonic: () => 0, setTimer: () => ({ cancel() {} }) }),
+    rangeCache: new EncodedRangeCache(
+      { monotonic: () => 0, setTimer: () => ({ cancel() {} }) },
+      new BufferPool(0),
+    ),
   };
   const known = partition as unknown as Partition;
   return { fetch, item, partition: known, released: () => released };

@@ -278,11 +278,15 @@ test.skipIf(process.platform === 'win32')(
   'consecutive requests share one buffer, and each stores its own value',
   async () => {
     const { name, partition, client } = await topicOf();
-    const release = vi.spyOn(BufferPool.prototype, 'release');
+    const released: Buffer[] = [];
+    const original = BufferPool.prototype.release;
+    const release = vi.spyOn(BufferPool.prototype, 'release').mockImplementation(function (buffer) {
+      if (buffer.includes(name)) released.push(buffer);
+      original.call(this, buffer);
+    });
     onTestFinished(() => release.mockRestore());
     const values = ['a', 'b', 'c'].map((letter) => letter.repeat(10_000));
     for (const value of values) await produce(client, name, batch(value));
-    const released = release.mock.calls.flat().filter((buffer) => buffer.includes(name));
     expect([released.length, new Set(released).size]).toEqual([3, 1]);
     for (const [offset, value] of values.entries()) {
       const { bytes, start, end } = await partition.read({ offset, maxBytes: 1, upTo: 'highWatermark' });

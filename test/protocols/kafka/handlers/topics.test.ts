@@ -1,6 +1,6 @@
 // Metadata, CreateTopics, DeleteTopics, ListOffsets, FindCoordinator, DescribeCluster, InitProducerId over a socket.
 
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
 import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
@@ -325,6 +325,29 @@ describe('ListOffsets', () => {
       offsets.push(topics[0]?.partitions[0]?.offset);
     }
     expect(offsets).toEqual([0, 0, -1, -1]);
+  });
+
+  test('looks up 32 partitions at a time across topics, and answers in the order of the request', async () => {
+    const [first, second] = [await topicOf(20), await topicOf(20)];
+    const indexes = Array.from({ length: 20 }, (_, index) => 19 - index);
+    const names = [second.name, first.name];
+    const waiting: (() => void)[] = [];
+    for (const name of names)
+      for (const offset of indexes)
+        vi.spyOn(kafka.hub.topics.partition(name, offset)!, 'offsetForTime').mockImplementation(
+          () =>
+            new Promise((resolve) => waiting.push(() => resolve({ offset, timestampMs: T, leaderEpoch: 0 }))),
+        );
+    const partitions = indexes.map((partitionIndex) => ({ partitionIndex, timestamp: T }));
+    const topics = names.map((name) => ({ name, partitions }));
+    const response = first.client.request(api.listOffsets, 5, { replicaId: -1, isolationLevel: 0, topics });
+    for (const count of [32, 8]) {
+      await expect.poll(() => waiting.length).toBe(count);
+      for (const answer of waiting.splice(0).reverse()) answer();
+    }
+    expect(
+      (await response).topics.map((topic) => [topic.name, topic.partitions.map(({ offset }) => offset)]),
+    ).toEqual(names.map((name) => [name, indexes]));
   });
 
   test('returns per-partition errors and rejects duplicates', async () => {

@@ -142,6 +142,21 @@ describe('with a pool', () => {
       expect(frames.map((frame, index) => frame.equals(bodies[index]))).toEqual(bodies.map(() => true));
     },
   );
+
+  test('a large frame takes a free buffer of its whole size, but not for its length prefix alone', () => {
+    const pool = new BufferPool(4 * FRAME_BYTES_MAX);
+    const free = pool.take(FRAME_BYTES_MAX);
+    pool.release(free);
+    const reader = new FrameReader(FRAME_BYTES_MAX, pool);
+    const body = Buffer.alloc(FRAME_BYTES_MAX - 5, 'body');
+    const [first, second, rest] = cutAt(framed(body), [100, 70_000]);
+    takeAll(reader, [first]);
+    expect(reader.capacityBytes).toBe(64 * 1024);
+    takeAll(reader, [second]);
+    expect(reader.capacityBytes).toBe(FRAME_BYTES_MAX);
+    expect(takeAll(reader, [rest])).toEqual([body.toString('hex')]);
+    expect(reader.takePooledBuffer()).toBe(free);
+  });
 });
 
 test('releases a chunk that ends within a length prefix', async () => {

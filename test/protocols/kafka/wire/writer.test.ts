@@ -1,7 +1,8 @@
 // Buffer ownership and reuse in the writer.
 import { describe, expect, it } from 'vitest';
-import { type RefCountedBytes, RefCountedPool } from '../../../../protocols/kafka/wire/ref-counted-bytes.ts';
+import { RefCountedBytes } from '../../../../protocols/kafka/wire/ref-counted-bytes.ts';
 import { WireWriter } from '../../../../protocols/kafka/wire/writer.ts';
+import { BufferPool } from '../../../../storage/base/buffer-pool.ts';
 
 const LARGE_BYTES = 200_000;
 
@@ -11,7 +12,7 @@ function written(writer: WireWriter, byte: number, byteLength: number): Buffer {
 }
 
 it('reuses a recycled buffer for the next large frame', () => {
-  const writer = new WireWriter();
+  const writer = new WireWriter(new BufferPool(1 << 24));
   const first = written(writer, 1, LARGE_BYTES);
   writer.recycleCallback(first)?.();
   const second = written(writer, 2, LARGE_BYTES);
@@ -20,7 +21,7 @@ it('reuses a recycled buffer for the next large frame', () => {
 });
 
 it('does not reuse a buffer that is in use or whose write failed', () => {
-  const writer = new WireWriter();
+  const writer = new WireWriter(new BufferPool(1 << 24));
   const first = written(writer, 1, LARGE_BYTES);
   const second = written(writer, 2, LARGE_BYTES);
   writer.recycleCallback(second)?.(new Error('the peer is gone'));
@@ -31,7 +32,7 @@ it('does not reuse a buffer that is in use or whose write failed', () => {
 });
 
 it('keeps a spare buffer that is too small for the next frame', () => {
-  const writer = new WireWriter();
+  const writer = new WireWriter(new BufferPool(1 << 24));
   const small = written(writer, 1, LARGE_BYTES);
   writer.recycleCallback(small)?.();
   const large = written(writer, 2, 10 * LARGE_BYTES);
@@ -40,7 +41,7 @@ it('keeps a spare buffer that is too small for the next frame', () => {
 });
 
 it('small frames share a slab that is not recycled', () => {
-  const writer = new WireWriter();
+  const writer = new WireWriter(new BufferPool(1 << 24));
   const first = written(writer, 1, 10);
   expect(writer.recycleCallback(first)).toBeUndefined();
   expect(written(writer, 2, 10).buffer).toBe(first.buffer);
@@ -49,9 +50,9 @@ it('small frames share a slab that is not recycled', () => {
 
 describe('shared chunks', () => {
   const SHARED_BYTES = 40_000;
-  const pool = new RefCountedPool(10 * SHARED_BYTES);
+  const pool = new BufferPool(10 * SHARED_BYTES);
   const ref = (byteLength: number, byte: number): RefCountedBytes =>
-    pool.copy(Buffer.alloc(byteLength, byte));
+    RefCountedBytes.copy(pool, Buffer.alloc(byteLength, byte));
 
   /** A stream that records its writes. */
   function streamOf() {
@@ -71,7 +72,7 @@ describe('shared chunks', () => {
   }
 
   it('are written in order without copying, and count towards the frame size', () => {
-    const writer = new WireWriter();
+    const writer = new WireWriter(new BufferPool(1 << 24));
     const shared = ref(SHARED_BYTES, 7);
     for (const value of [1, 2]) {
       const frame = writer.startFrame();
@@ -92,7 +93,7 @@ describe('shared chunks', () => {
 
   it('are released only after a successful write', () => {
     for (const error of [undefined, new Error('the peer is gone')]) {
-      const writer = new WireWriter();
+      const writer = new WireWriter(new BufferPool(1 << 24));
       const shared = ref(SHARED_BYTES, 7);
       const { buffer } = shared.bytes;
       writer.writeShared(shared.retain());
@@ -106,28 +107,29 @@ describe('shared chunks', () => {
   });
 
   it('are copied if they are small or the output is taken', () => {
-    const writer = new WireWriter();
+    const writer = new WireWriter(new BufferPool(1 << 24));
     const few = ref(10, 1);
     const many = ref(SHARED_BYTES, 2);
+    const expected = Buffer.concat([few.bytes, many.bytes]);
     writer.writeShared(few);
     writer.writeShared(many);
-    expect(writer.take().equals(Buffer.concat([few.bytes, many.bytes]))).toBe(true);
+    expect(writer.take().equals(expected)).toBe(true);
   });
 
   it('are dropped only when their own frame is rewound', () => {
-    const writer = new WireWriter();
+    const writer = new WireWriter(new BufferPool(1 << 24));
     const kept = ref(SHARED_BYTES, 1);
     writer.int8(1);
     writer.writeShared(kept);
     const frame = writer.startFrame();
     writer.writeShared(ref(SHARED_BYTES, 2));
     writer.rewind(frame);
-    expect(writer.take().equals(Buffer.concat([Buffer.from([1]), kept.bytes]))).toBe(true);
+    expect(writer.take().equals(Buffer.concat([Buffer.from([1]), Buffer.alloc(SHARED_BYTES, 1)]))).toBe(true);
   });
 });
 
 it.each([100, 200_000])('reports the end of a write of %i bytes once, after all of them', (length) => {
-  const writer = new WireWriter();
+  const writer = new WireWriter(new BufferPool(1 << 24));
   const events = [];
   const write = (bytes, done) => {
     if (bytes.length > 0) events.push(bytes.length);
@@ -139,7 +141,7 @@ it.each([100, 200_000])('reports the end of a write of %i bytes once, after all 
 });
 
 it('keeps small frames in small slabs, and shares a slab between larger ones', () => {
-  const writer = new WireWriter();
+  const writer = new WireWriter(new BufferPool(1 << 24));
   const take = (length) => {
     writer.raw(Buffer.alloc(length));
     return writer.take().buffer;
@@ -151,7 +153,7 @@ it('keeps small frames in small slabs, and shares a slab between larger ones', (
 it.each(['7b1c2f4e-9a3d-4c55-8e21-0f6a7d9b3c1g', '7b1c2f4e-9a3d-4c55-8e21+0f6a7d9b3c10', '7b1c2f4e', ''])(
   'refuses the uuid "%s"',
   (text) => {
-    const writer = new WireWriter();
+    const writer = new WireWriter(new BufferPool(1 << 24));
     expect(() => writer.uuid(text)).toThrow('is not a uuid');
     expect(writer.length).toBe(0);
   },

@@ -129,6 +129,16 @@ describe('the input buffer', () => {
     }
   });
 
+  it('grows to the size of its first packet, and doubles only what follows it', () => {
+    const packet = frameOf(Buffer.alloc(64_000));
+    const input = new InputBuffer();
+    input.push(packet.subarray(0, 30_000));
+    input.push(packet.subarray(30_000));
+    expect(input.heldBytes).toBe(packet.length);
+    input.push(packet.subarray(0, 1000));
+    expect(input.heldBytes).toBe(packet.length + 2000);
+  });
+
   it('copies a small remainder to release its large chunk', () => {
     const input = new InputBuffer();
     input.push(Buffer.alloc(65_536));
