@@ -36,9 +36,9 @@ export class Forecasts {
   }
 
   /** Whether the message is a command, and its topic's retained message. */
-  isRetainedCommand({ origin, mqttTopic }: Pick<QueuedMessage, 'origin' | 'mqttTopic'>): boolean {
+  isRetainedCommand({ origin }: Pick<QueuedMessage, 'origin'>): boolean {
     const host = this.#host;
-    const retention = retentionOf(host, origin, () => host.retained.find(mqttTopic)?.entry);
+    const { retention } = currentCommandOf(host, origin);
     return retention === 'current' && allCommandTopics(host.hub).includes(origin.message);
   }
 
