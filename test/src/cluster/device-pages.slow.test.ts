@@ -33,7 +33,8 @@ it('gives denials, old readings, payloads and group commands on every node', asy
     expect(response.ok, await response.clone().text()).toBe(true);
     return response.json();
   }
-  for (const topic of ['readings', 'commands']) await api(1, 'topics', { topic, partitions: 1, replicationFactor: 1 });
+  for (const topic of ['readings', 'commands'])
+    await api(1, 'topics', { topic, partitions: 1, replicationFactor: 1 });
   await api(1, 'device-logins:add', { devices: NAMES.map((name) => ({ name, password: PASSWORD })) });
   await cluster.settled();
   const pumps = [];
