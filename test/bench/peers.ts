@@ -45,7 +45,15 @@ function kafka(name: string, settings: Readonly<Record<string, string | number>>
 /** Long enough for a whole suite. */
 const TIMEOUT_MS = 3_600_000;
 
-export const JVM_OPTIONS = ['-Xms1g', '-Xmx1g', '-XX:+UseG1GC', '-XX:MaxGCPauseMillis=20'];
+export const jvmOptions = (heapMiB: number) => [
+  `-Xms${heapMiB}m`,
+  `-Xmx${heapMiB}m`,
+  '-XX:+UseG1GC',
+  '-XX:MaxGCPauseMillis=20',
+];
+
+/** The options of Kafka's own start script. */
+export const JVM_OPTIONS = jvmOptions(1024);
 
 /** Mosquitto without persistence. Its queues are unbounded so that it drops no messages. */
 const mosquitto: Peer = {

@@ -8,7 +8,7 @@ import { until } from '../../helpers/wait.ts';
 import { goProgram, prepareGo } from '../../interop/go-clients.ts';
 import { prepareKafkaBroker, startKafkaBroker } from '../../interop/kafka-broker.ts';
 import { createTopic } from '../kafka-requests.ts';
-import { JVM_OPTIONS } from '../peers.ts';
+import { jvmOptions } from '../peers.ts';
 import { openKafkaBackend } from './kafka-backend.ts';
 import { createStackSecurity } from './stack-security.ts';
 import type { FleetTarget } from './target.ts';
@@ -25,11 +25,12 @@ export async function startStackTarget(
   directory: string,
   devices: number,
   isSecured: boolean,
+  kafkaHeapMiB: number,
 ): Promise<FleetTarget> {
   const security = isSecured ? await createStackSecurity(directory, devices) : undefined;
   const kafka = await startKafkaBroker(
     { 'group.initial.rebalance.delay.ms': 0, ...security?.kafkaSettings },
-    JVM_OPTIONS,
+    jvmOptions(kafkaHeapMiB),
     security?.kafkaLayout,
   );
   const kafkaPort = security?.kafkaPort ?? kafka.port;

@@ -23,6 +23,7 @@ const { values } = parseArgs({
     sensors: { type: 'string', default: '20' },
     steady: { type: 'string', default: '300' },
     rounds: { type: 'string', default: '3' },
+    'kafka-heap': { type: 'string', default: '256' },
     open: { type: 'boolean', default: false },
   },
 });
@@ -71,7 +72,7 @@ try {
   systems.push(
     await openSystem(
       'Mosquitto, Kafka and a connector',
-      await startStackTarget(directory.path, devices, !values.open),
+      await startStackTarget(directory.path, devices, !values.open, integerOption(values, 'kafka-heap', 1)),
     ),
   );
   await measureFigures(systems, steadyMs, rounds);
