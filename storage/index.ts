@@ -17,7 +17,8 @@ export type {
   StatePartitionState,
   TimestampedOffset,
 } from './base/log-types.ts';
-export { ArrivalClock, STAMPS_PER_MS } from './clock/arrival-clock.ts';
+export { STAMPS_PER_MS } from './base/wall-time.ts';
+export { ArrivalClock } from './clock/arrival-clock.ts';
 export { loadGuardedClock } from './clock/clock-file.ts';
 export type { CompactionFailure } from './compaction/compaction.ts';
 export {

@@ -3,7 +3,7 @@
 import { basename, dirname } from 'node:path';
 import { Semaphore } from './base/semaphore.ts';
 import { withDeadline } from './base/timeout.ts';
-import { STAMPS_PER_MS } from './clock/arrival-clock.ts';
+import { STAMPS_PER_MS } from './base/wall-time.ts';
 import { ClockKeeper } from './clock/clock-keeper.ts';
 import { GuardedClock } from './clock/guarded-clock.ts';
 import type { CompactionFailure } from './compaction/compaction.ts';

@@ -98,10 +98,11 @@ const RULE_INPUTS =
 
 /** The name of the header that selects an MQTT topic. The other routing headers have no effect without it. */
 const TOPIC_HEADER_NAME = /['"`]mqtt\.topic['"`](?! header|\.)|\bATTRIBUTE\.TOPIC\b|\bnew RoutingHeaders\b/;
-/** These write or print the attribute of an MQTT publish, and never read the header. */
+/** These write, print or drop the attribute or header, and never route by it. */
 const TOPIC_ATTRIBUTE_USERS = [
   'protocols/mqtt/records/record-mapping.ts',
   'src/admin/records/json.ts',
+  'src/dashboard/publish/kafka-editor.tsx',
   'src/features/sinks/writers/postgres-rows.ts',
 ];
 /** The hub's mapping in each mode, and those compiled from a pending configuration. */

@@ -3,9 +3,6 @@ import { memoryLimits } from './limits/memory-limits.ts';
 
 export type MqttOptions = Readonly<typeof DEFAULT_OPTIONS>;
 
-/** How long commands wait with `mqtt.keep_commands = true` alone. */
-export const KEPT_LIFETIME_MS = 3_600_000;
-
 export const DEFAULT_OPTIONS = {
   ...memoryLimits({ totalBytes: 8 * 1024 ** 3, heapBytes: 4 * 1024 ** 3 }),
   bridges: [] as readonly BridgeOptions[],
@@ -23,7 +20,7 @@ export const DEFAULT_OPTIONS = {
   keepCommands: false,
   /** How long a command that MQTT queues waits for its added device; 0 = no limit. */
   commandLifetimeMs: 0,
-  /** The same for the device's other commands. Undefined selects {@link KEPT_LIFETIME_MS}, which spares older data. */
+  /** The same for the device's other commands. Undefined selects `KEPT_LIFETIME_MS`, which spares older data. */
   keptLifetimeMs: 0 as number | undefined,
   /** Largest accepted packet, including the fixed header. Advertised in CONNACK (section 3.2.2.3.6). */
   packetBytesMax: 1024 * 1024,

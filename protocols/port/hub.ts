@@ -81,6 +81,9 @@ export interface HubSettings {
   readonly statePartitions: number;
 }
 
+/** How long commands wait with `mqtt.keep_commands = true` alone. */
+export const KEPT_LIFETIME_MS = 3_600_000;
+
 /** `all` covers every command, `kept` those that MQTT does not queue, and `default` those of them after the upgrade. */
 export type CutoffKind = 'all' | 'kept' | 'default';
 

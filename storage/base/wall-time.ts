@@ -76,3 +76,6 @@ export function plausibleTimes(
 export function systemTimeMs(clock: Clock): number {
   return clock.guard?.systemNow() ?? clock.now();
 }
+
+/** The resolution of arrival stamps. */
+export const STAMPS_PER_MS = 2048;

@@ -1,10 +1,9 @@
 // A hybrid logical clock for arrival stamps: the hub's time, but above every stamp that the node has issued or seen.
 import type { Clock } from '../base/environment.ts';
-import { messageTimeMs } from '../base/wall-time.ts';
+import { messageTimeMs, STAMPS_PER_MS } from '../base/wall-time.ts';
 import { TOLERANCE_MS, UNSAVED_MS } from './corrections.ts';
 import { type LeadPoint, StampLeads } from './stamp-leads.ts';
 
-export const STAMPS_PER_MS = 2048;
 /** A later time is ignored, which leaves nine years of safe integers. */
 const TIME_MAX_MS = Date.UTC(2100, 0, 1);
 /** Stamps cannot return from a wrong year, so they follow a longer jump only when the hub has accepted it. */

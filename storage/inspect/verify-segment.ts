@@ -1,6 +1,6 @@
 // Checks the checksums, frames, batch headers and offset order of one segment. The caller evaluates offset gaps.
 
-import { STAMPS_PER_MS } from '../clock/arrival-clock.ts';
+import { STAMPS_PER_MS } from '../base/wall-time.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { StampScanner } from '../format/arrival-stamp.ts';
 import { type ControlRecord, decodeControlRecord } from '../format/control-record.ts';

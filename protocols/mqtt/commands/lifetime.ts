@@ -1,8 +1,9 @@
 // How long commands wait: `mqtt.command_lifetime` for those that MQTT queues, and `mqtt.keep_commands` for the others.
 import { messageAgeMs, messageTimeMs } from '../../../storage/base/wall-time.ts';
 import type { CutoffKind, Cutoffs } from '../../port/hub.ts';
+import { KEPT_LIFETIME_MS } from '../../port/hub.ts';
 import type { Hub } from '../../port/index.ts';
-import { KEPT_LIFETIME_MS, type MqttOptions } from '../options.ts';
+import type { MqttOptions } from '../options.ts';
 
 export type LifetimeSettings = Pick<MqttOptions, 'commandLifetimeMs' | 'keptLifetimeMs'>;
 

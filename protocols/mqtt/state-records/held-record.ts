@@ -11,7 +11,7 @@
 //
 // Each reads as a chunk without subscriptions. The first is valid only while the delivery record has a flag, and the
 // others only while the first counts them. Release 0.10.0 ignores that count and the claims, and its first write drops them.
-import { STAMPS_PER_MS } from '../../../storage/clock/arrival-clock.ts';
+import { STAMPS_PER_MS } from '../../../storage/base/wall-time.ts';
 import { type LogPosition, openRecord, readList, readPositions, writePositions } from './log-positions.ts';
 import { type RecordParser, RecordWriter } from './record-bytes.ts';
 import { HELD_CHUNK, OWED_CHUNK } from './subscription-record.ts';

@@ -1,6 +1,6 @@
 // How long the commands of a generated fleet wait: the option, the settings and the notice.
 import { InvalidArgumentError, Option } from 'commander';
-import { KEPT_LIFETIME_MS } from '../../../protocols/mqtt/options.ts';
+import { KEPT_LIFETIME_MS } from '../../../protocols/port/hub.ts';
 import { LIFETIME_MS_MAX } from '../../config/mqtt-schema.ts';
 import { formatDuration, parseDuration } from '../../config/units.ts';
 

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
-import { ArrivalClock, STAMPS_PER_MS } from '../../../storage/clock/arrival-clock.ts';
+import { STAMPS_PER_MS } from '../../../storage/base/wall-time.ts';
+import { ArrivalClock } from '../../../storage/clock/arrival-clock.ts';
 import { parseClockRecord } from '../../../storage/clock/clock-file.ts';
 import { GuardedClock } from '../../../storage/clock/guarded-clock.ts';
 import { TestClock } from '../../helpers/clocks.ts';

@@ -20,6 +20,7 @@ function fleet(size: number, visit: () => Promise<boolean>) {
       visitPositions: async () => true,
       ofStored: () => ({ subscriber: {} }),
     },
+    forecasts: { of: async () => undefined },
     outcomes: { writesReceipts: () => true },
     devices: { noteDroppedAtConnect() {} },
     settings: { bridges: [] },
