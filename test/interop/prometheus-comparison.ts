@@ -120,7 +120,13 @@ function requests(name, start) {
   const threshold = oneOf('0.1234567 -2.7182818 5020.1234567');
   const aggregate = oneOf('sum avg min max count SUM');
   const by = oneOf(' by(topic) by(field) by(topic,field,) by(job) by()');
+  const [kwh, dust] = ['kwh', 'PM2.5'].map(
+    (field) => text`mqtt_value{${topic},field="${fc.constant(field)}"}`,
+  );
+  const operator = fc.oneof(oneOf('+ - * / %'), comparison);
   const leaf = fc.oneof(
+    text`(${kwh} ${operator} ${oneOf(' on(topic) ignoring(field) on(topic,__name__) ignoring(field,job)')} ${dust})`,
+    text`(${selector} ${operator} ${selector})`,
     selector,
     text`${oneOf('avg min max sum count last')}_over_time(${selector}[${window}])`,
     { weight: 3, arbitrary: text`${oneOf('rate increase')}(mqtt_value{${topic},field="kwh"}[${window}])` },
@@ -136,6 +142,7 @@ function requests(name, start) {
       text`${number} ${oneOf('+ - *')} -${inner}`,
       text`${inner} ${comparison} ${threshold}`,
       text`${threshold} ${comparison} (${inner})`,
+      text`(${inner}) ${oneOf('+ - *')} (${inner})`,
       text`${inner} unless ${inner}`,
     );
   const query = fc.oneof(leaf, around(leaf), around(around(around(leaf))));

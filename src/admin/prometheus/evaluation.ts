@@ -4,6 +4,8 @@ import type { Series } from '../../series/result.ts';
 import { resolveResets } from './counter-resets.ts';
 import { ExecutionError } from './errors.ts';
 import { fieldLabel } from './field-label.ts';
+import { combine, type MatchGroup, matchKey } from './matching.ts';
+import { type Computation, type Labels, type OutputSeries, withoutName } from './output-series.ts';
 import { type Aggregate, type Expression, METRIC } from './promql.ts';
 import type { Scans } from './scans.ts';
 import { Selector } from './selector.ts';
@@ -14,16 +16,7 @@ const LOOKBACK_MS = 5 * 60_000;
 /** Series times steps, per selector. It bounds the time of the evaluation. */
 const SAMPLES_MAX = 20_000_000;
 
-/** In alphabetical order, so that equal labels have equal JSON. */
-type Labels = Readonly<Record<string, string>>;
-/** Yields wherever the response may pause. */
-type Computation = Generator<'', Values>;
 type Node<Kind> = Extract<Expression, { kind: Kind }>;
-
-export interface OutputSeries {
-  readonly labels: Labels;
-  compute(): Computation;
-}
 
 /** `min` and `max` ignore NaN unless every value is NaN. */
 const REDUCERS: Readonly<Record<Aggregate, (total: number, value: number) => number>> = {
@@ -61,6 +54,8 @@ export class Evaluation {
           labels: node.keepsName ? series.labels : withoutName(series.labels),
           compute: () => transform(series, node.apply),
         }));
+      case 'binary':
+        return this.#binary(node);
       case 'unless':
         return this.#unless(node);
     }
@@ -105,6 +100,30 @@ export class Evaluation {
     }));
   }
 
+  async #binary(node: Node<'binary'>): Promise<OutputSeries[]> {
+    const groups = new Map<string, MatchGroup>();
+    await this.#map(await this.evaluate(node.left), (series) => {
+      const key = matchKey(node, series);
+      if (!groups.has(key)) groups.set(key, { left: [], right: [] });
+      groups.get(key)!.left.push(series);
+    });
+    const right = await this.evaluate(node.right);
+    await this.#map(right, (series) => groups.get(matchKey(node, series))?.right.push(series));
+    const matched = [...groups.values()].filter((group) => group.right.length > 0);
+    if (matched.length === 0 && groups.size > 0 && right.length > 0)
+      this.#scans.warnings.push(
+        `no series on the two sides of "${node.symbol}" have equal labels; to combine two fields, write "${node.symbol} ignoring (field)"`,
+      );
+    // A group of more than two series can be ambiguous, and its error must precede the response.
+    for (const group of matched)
+      if (group.left.length + group.right.length > 2)
+        for (const _pause of combine(node, group).compute()) {
+          await this.#scans.waitForTurn();
+          if (this.#scans.isAbandoned) return [];
+        }
+    return this.#map(matched, (group) => combine(node, group));
+  }
+
   async #unless({ left, right }: Node<'unless'>): Promise<OutputSeries[]> {
     // There is one metric, so series also differ without their name.
     const keyOf = ({ labels }: OutputSeries): string => JSON.stringify(withoutName(labels));
@@ -145,10 +164,6 @@ export function labeller(list: readonly Series[]): (series: Series) => Labels {
 /** The first step at or after the time. */
 function nextStepMs({ startMs, stepMs }: Steps, timeMs: number): number {
   return startMs + Math.max(0, Math.ceil((timeMs - startMs) / stepMs)) * stepMs;
-}
-
-function withoutName({ __name__, ...labels }: Labels): Labels {
-  return labels;
 }
 
 function* afterPause(compute: () => Values): Computation {

@@ -29,6 +29,12 @@ export interface Matcher {
   readonly value: string;
 }
 
+/** `on (labels)` or `ignoring (labels)`. */
+export interface Matching {
+  readonly isOn: boolean;
+  readonly labels: readonly string[];
+}
+
 export type Expression =
   | { readonly kind: 'scalar'; readonly value: number }
   | { readonly kind: 'selector'; readonly matchers: readonly Matcher[] }
@@ -51,9 +57,19 @@ export type Expression =
       /** Returns undefined to drop the sample. */
       readonly apply: (value: number) => number | undefined;
     }
+  | {
+      readonly kind: 'binary';
+      readonly symbol: string;
+      readonly left: Expression;
+      readonly right: Expression;
+      readonly matching: Matching;
+      readonly keepsName: boolean;
+      /** Returns undefined to drop the sample. */
+      readonly apply: (left: number, right: number) => number | undefined;
+    }
   | { readonly kind: 'unless'; readonly left: Expression; readonly right: Expression };
 
-const SUPPORTED = `use ${METRIC}{topic="…",field="…"} with ${[...FUNCTIONS, ...AGGREGATES].join(', ')}, by, unless, and arithmetic or comparison with a number`;
+const SUPPORTED = `use ${METRIC}{topic="…",field="…"} with ${[...FUNCTIONS, ...AGGREGATES].join(', ')}, by, unless, arithmetic, comparisons, on and ignoring`;
 const TOKEN =
   /#.*|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`[^`]*`|[a-z_][\w:]*|\.?\d[\d.]*(?:e[+-]\d)?[\w.]*|[=!]~|[=!<>]=|\S/giu;
 const TOKENS_MAX = 2048;
@@ -109,21 +125,39 @@ function parseBinary(tokens: Tokens, precedenceMin: number): Expression {
     tokens.take();
     const isBool = tokens.accept('bool');
     if (isBool && precedence !== COMPARISON) throw badData('"bool" must follow a comparison operator');
-    for (const word of ['on', 'ignoring'])
-      if (tokens.accept(word))
-        throw badData(
-          `modifier "${word}" is not supported; aggregate both sides, as in count by (topic) (…)`,
-        );
+    const matching = parseMatching(tokens);
+    if (matching !== undefined && symbol === 'unless')
+      throw badData(
+        '"unless" does not support "on" or "ignoring"; aggregate both sides, as in count by (topic) (…)',
+      );
     // Only ^ associates to the right.
     const right = parseBinary(tokens, Math.min(POWER, precedence + 1));
     left =
       symbol === 'unless'
         ? { kind: 'unless', left: requireSeries(left, symbol), right: requireSeries(right, symbol) }
-        : operation(left, symbol, right, isBool);
+        : operation(left, symbol, right, isBool, matching);
   }
 }
 
-function operation(left: Expression, symbol: string, right: Expression, isBool: boolean): Expression {
+function parseMatching(tokens: Tokens): Matching | undefined {
+  const isOn = tokens.accept('on');
+  if (!isOn && !tokens.accept('ignoring')) return undefined;
+  const labels = parseLabels(tokens);
+  for (const word of ['group_left', 'group_right'])
+    if (tokens.accept(word))
+      throw badData(`modifier "${word}" is not supported; each series may match only one on the other side`);
+  return { isOn, labels };
+}
+
+function operation(
+  left: Expression,
+  symbol: string,
+  right: Expression,
+  isBool: boolean,
+  matching?: Matching,
+): Expression {
+  if (matching?.labels.length && (left.kind === 'scalar' || right.kind === 'scalar'))
+    throw badData(`"on" and "ignoring" need series on both sides of "${symbol}", not a number`);
   const { apply, precedence } = OPERATORS.get(symbol)!;
   const isFilter = precedence === COMPARISON && !isBool;
   const map = (operand: Expression, resultOf: (value: number) => number | boolean): Expression => ({
@@ -138,7 +172,17 @@ function operation(left: Expression, symbol: string, right: Expression, isBool: 
   }
   if (right.kind === 'scalar') return map(left, (value) => apply(value, right.value));
   if (left.kind === 'scalar') return map(right, (value) => apply(left.value, value));
-  throw badData(`operator "${symbol}" between two series is not supported; one side must be a number`);
+  return {
+    kind: 'binary',
+    symbol,
+    left,
+    right,
+    matching: matching ?? { isOn: false, labels: [] },
+    keepsName: isFilter,
+    apply: isFilter
+      ? (value, other) => (apply(value, other) ? value : undefined)
+      : (value, other) => Number(apply(value, other)),
+  };
 }
 
 function requireSeries(operand: Expression, name: string): Expression {
@@ -178,7 +222,10 @@ function parseParentheses(tokens: Tokens): Expression {
 function parseGrouping(tokens: Tokens): string[] | undefined {
   if (tokens.accept('without'))
     throw badData('modifier "without" is not supported; write by (topic) or by (field)');
-  if (!tokens.accept('by')) return undefined;
+  return tokens.accept('by') ? parseLabels(tokens) : undefined;
+}
+
+function parseLabels(tokens: Tokens): string[] {
   const labels: string[] = [];
   tokens.expect('(');
   while (!tokens.accept(')')) {

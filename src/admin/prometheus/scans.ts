@@ -24,7 +24,7 @@ export type SeriesFilter = Pick<Selector, 'filters' | 'fields' | 'accepts'> & {
 };
 
 export class Scans {
-  /** The invalid readings that {@link find} has skipped. */
+  /** Warnings for the response, such as the invalid readings that {@link find} has skipped. */
   readonly warnings: string[] = [];
   readonly #request: SeriesRequest;
   #keptBytes = 0;

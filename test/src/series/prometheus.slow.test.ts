@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { RE2JS } from 're2js';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { matchesFilter } from '../../../protocols/mapping/topic-filter.ts';
 import { Selector } from '../../../src/admin/prometheus/selector.ts';
 import { appendReadings, HOUR, hubToml, MINUTE, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
@@ -80,6 +80,71 @@ it.each([
   const time = T0 / 1000;
   const { body } = await post('query_range', { query, start: time, end: time, step: 1 });
   expect(body.data.result.map(({ values }) => values[0][1])).toEqual(expected);
+});
+
+describe('an operator between two sets of series', () => {
+  const timeMs = T0 - 5 * HOUR;
+  const field = (name, topic = 'boiler/.+') => `mqtt_value{topic=~"${topic}",field=~"${name}"}`;
+  const [flow, back] = [field('flow'), field('back')];
+  const ask = (query) => post('query', { query, time: timeMs / 1000 });
+
+  beforeAll(async () => {
+    const [partition] = await hub.createTopic('boiler');
+    await appendReadings(partition, [
+      { topic: 'boiler/a', timeMs, value: '{"flow":70,"back":50}' },
+      { topic: 'boiler/b', timeMs, value: '{"flow":40,"back":45}' },
+      { topic: 'boiler/c', timeMs, value: '{"flow":1}' },
+      { topic: 'boiler/a', timeMs: timeMs + 10 * MINUTE, value: '{"flow":70,"return":60}' },
+    ]);
+  });
+
+  it.each([
+    [`${flow} - ignoring (field) ${back}`, ['boiler/a 20', 'boiler/b -5']],
+    [`${flow} - on (topic) ${back} * 2`, ['boiler/a -30', 'boiler/b -50']],
+    [`sum by (topic) (${flow}) - sum by (topic) (${back})`, ['boiler/a 20', 'boiler/b -5']],
+    [`${field('.+', 'boiler/a')} % on (field) ${field('.+', 'boiler/b')}`, ['back 5', 'flow 30']],
+    [`${back} + ${back}`, ['back boiler/a 100', 'back boiler/b 90']],
+    [`${flow} > ignoring (field) ${back}`, ['mqtt_value boiler/a 70']],
+    [`${flow} > on (topic) ${back}`, ['boiler/a 70']],
+    [`${flow} > bool ignoring (field) ${back}`, ['boiler/a 1', 'boiler/b 0']],
+  ])('evaluates %s', async (query, expected) => {
+    const { body } = await ask(query);
+    const rows = body.data.result.map(({ metric, value }) => [...Object.values(metric), value[1]].join(' '));
+    expect(rows.sort()).toEqual(expected);
+    expect(body.warnings).toBeUndefined();
+  });
+
+  it('explains an empty result of two fields without a modifier', async () => {
+    expect((await ask(`${flow} - ${back}`)).body).toMatchObject({
+      data: { result: [] },
+      warnings: [expect.stringContaining('"- ignoring (field)"')],
+    });
+  });
+
+  it.each([
+    ['left', `${field('.+')} - on (topic) ${back}`],
+    ['right', `${flow} - on () ${back}`],
+  ])('refuses several matches on the %s side', async (side, query) => {
+    expect(await ask(query)).toMatchObject({
+      status: 422,
+      body: { errorType: 'execution', error: expect.stringContaining(`several series on the ${side} side`) },
+    });
+  });
+
+  it('matches per step, so that a renamed field continues the result', async () => {
+    const query = `${field('flow', 'boiler/a')} - on (topic) ${field('back|return')}`;
+    const start = timeMs / 1000;
+    const { body } = await post('query_range', { query, start, end: start + 1200, step: 600 });
+    expect(body.data.result).toEqual([
+      {
+        metric: { topic: 'boiler/a' },
+        values: [
+          [start, '20'],
+          [start + 600, '10'],
+        ],
+      },
+    ]);
+  });
 });
 
 it('equals a direct evaluation for any start, step and window', async () => {
@@ -215,7 +280,7 @@ it.each([
   ['irate(mqtt_value[5m])', 'function "irate" is not supported'],
   ['stddev by (topic) (mqtt_value)', 'function "stddev" is not supported'],
   ['sum without (topic) (mqtt_value)', 'modifier "without" is not supported'],
-  ['mqtt_value unless on (topic) mqtt_value', 'modifier "on" is not supported'],
+  ['mqtt_value unless on (topic) mqtt_value', '"unless" does not support "on"'],
   ['mqtt_value or mqtt_value', 'operator "or" is not supported'],
   ['mqtt_value unless 1', 'takes series'],
   ['sum by (topic', 'the end of the query'],
@@ -223,7 +288,8 @@ it.each([
   ['('.repeat(100), 'at most 64 terms'],
   [Array(9).fill('up').join(' unless '), 'at most 8 selectors'],
   ['max_over_time(abs(mqtt_value)[5m])', 'function "abs" is not supported'],
-  ['mqtt_value * mqtt_value', 'operator "*" between two series is not supported'],
+  ['mqtt_value * on (topic) group_left mqtt_value', 'modifier "group_left" is not supported'],
+  ['mqtt_value * on (topic) 2', 'need series on both sides'],
   ['mqtt_value offset 5m', 'modifier "offset" is not supported'],
   ['max_over_time(mqtt_value[5m:1m])', 'a subquery is not supported'],
   ['mqtt_value[5m]', 'a range selector'],
