@@ -10,6 +10,7 @@ import type { ListenerConfig } from '../config/broker-config.ts';
 import type { SeriesEngine } from '../series/engine.ts';
 import { HttpAuthenticator } from './auth/authenticator.ts';
 import { checkAnonymousWrite, checkSameOrigin } from './auth/browser.ts';
+import { answerPreflight, checkListedOrigin, grantOrigin, isPreflight } from './auth/cors.ts';
 import { admitRequest, challenges } from './auth/guard.ts';
 import { authRoutes } from './auth/routes.ts';
 import type { ClusterRouter } from './cluster/router.ts';
@@ -123,7 +124,11 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
     http: { maxHeaderSize: HEADER_BYTES_MAX, headersTimeout: REQUEST_TIMEOUT_MS },
     routerOptions: { maxParamLength: HEADER_BYTES_MAX },
     forceCloseConnections: 'idle',
-    frameworkErrors: (error, request, reply) => sendError(options.log, error, request, reply),
+    // These errors precede every hook.
+    frameworkErrors: (error, request, reply) =>
+      grantOrigin(request, reply, options.listener()) && isPreflight(request)
+        ? answerPreflight(reply)
+        : sendError(options.log, error, request, reply),
     clientErrorHandler: (error, socket) => {
       if (!socket.writable) return;
       const rejection = parserError(error.code);
@@ -246,13 +251,16 @@ function guardEveryRequest(
     request.certificateName = peer.certificateName;
     request.certificateSubject = peer.certificateSubject;
     reply.header('cache-control', 'no-store').header('x-content-type-options', 'nosniff');
+    const isListedOrigin = grantOrigin(request, reply, listener);
     checkBodySize(request, reply);
+    if (isListedOrigin && isPreflight(request)) return answerPreflight(reply);
     checkSingleHost(request, reply);
     if (!isHostAllowed(request.headers.host, listener)) throw hostNotAllowedError(request, listener.name);
     const { config } = request.routeOptions;
     const role = config.isOpen?.() ? 'anyone' : (config.role ?? 'user');
     try {
-      checkSameOrigin(request);
+      if (isListedOrigin) checkListedOrigin(request, listener);
+      else checkSameOrigin(request);
       await admitRequest(target.hub, auth, request, role);
       if (role !== 'anyone' && request.caller === undefined) checkAnonymousWrite(request, listener);
       const refusal = role === 'anyone' ? undefined : peer.slot?.claim(target.hub.quotas, request.principal);

@@ -117,6 +117,7 @@ function* listenerRules(listeners: readonly Indexed<ValidatedListener>[]): Gener
     yield* advertisedRules(['listener', index], value);
     yield* proxyRules(['listener', index], value);
     yield* hostRules(['listener', index], value);
+    yield* originRules(['listener', index], value);
   }
 }
 
@@ -145,7 +146,7 @@ function* advertisedRules(path: Path, listener: ValidatedListener): Generator<Ru
 
 function* proxyRules(
   path: Path,
-  { protocol, proxy_trusted, origins, limits, tcp_keepalive }: ValidatedListener,
+  { protocol, proxy_trusted, limits, tcp_keepalive }: ValidatedListener,
 ): Generator<RuleViolation> {
   if (proxy_trusted !== undefined) {
     const keyPath = [...path, 'proxy_trusted'];
@@ -176,9 +177,37 @@ function* proxyRules(
     const message = `does not apply to ${protocol}`;
     yield { path: [...path, 'tcp_keepalive'], message, hint: 'MQTT listeners only' };
   }
-  if (origins !== undefined && protocol !== 'mqtt-ws') {
-    const message = `does not apply to ${protocol}`;
-    yield { path: [...path, 'origins'], message, hint: 'mqtt-ws listeners only' };
+}
+
+function* originRules(path: Path, { protocol, origins, auth }: ValidatedListener): Generator<RuleViolation> {
+  if (origins === undefined || protocol === 'mqtt-ws') return;
+  const keyPath = [...path, 'origins'];
+  if (protocol !== 'http') {
+    yield {
+      path: keyPath,
+      message: `does not apply to ${protocol}`,
+      hint: 'mqtt-ws and HTTP listeners only',
+    };
+    return;
+  }
+  if (origins.length > 0 && !auth?.some((mechanism) => mechanism === 'jwt' || mechanism === 'plain'))
+    yield {
+      path: keyPath,
+      message: 'requires a listener that accepts bearer tokens',
+      hint: 'add "jwt" to `auth`, or "plain" for API tokens',
+    };
+  for (const origin of origins) {
+    const url = URL.parse(origin);
+    if (
+      origin === '*' ||
+      (url !== null && origin === `${url.protocol}//${url.host}` && !origin.includes('*'))
+    )
+      continue;
+    yield {
+      path: keyPath,
+      message: `"${origin}" is not an origin as browsers send it`,
+      hint: 'such as "https://app.example": in lower case, without a path, wildcard or default port',
+    };
   }
 }
 

@@ -64,7 +64,7 @@ export const listenerSchema = z.strictObject({
   }),
   origins: z.array(z.string()).max(1000).optional().meta({
     description:
-      'MQTT over WebSocket: allowed browser origins, such as "https://example.com", or "*" for all. Unset: pages from other origins are rejected.',
+      'MQTT over WebSocket, and HTTP: allowed browser origins, such as "https://example.com", or "*" for all. Over HTTP, they need a bearer token, and reach only routes that need no role. Unset: pages from other origins are rejected.',
     form: 'list of origins',
   }),
   tcp_keepalive: duration(1000, TCP_KEEPALIVE_MS_MAX).optional().meta({

@@ -9,7 +9,7 @@ import { digest, type Session } from './sessions.ts';
 /** Names that cannot be registered in the public DNS. */
 const PRIVATE_NAME = /^[^.]+$|\.(?:localhost|local|lan|internal|test|home\.arpa)$/;
 
-function isRead({ method }: FastifyRequest): boolean {
+export function isRead({ method }: FastifyRequest): boolean {
   return method === 'GET' || method === 'HEAD';
 }
 
@@ -23,14 +23,19 @@ export function checkSameOrigin(request: FastifyRequest): void {
   const { 'sec-fetch-site': site, 'sec-fetch-mode': mode } = request.headers;
   const isAllowed = isRead(request)
     ? (site !== 'cross-site' && site !== 'same-site') || mode === 'navigate'
-    : site === 'same-origin' || (site === undefined && originMatchesHost(request));
+    : isSameOrigin(request);
   if (isAllowed) return;
   throw new AdminError('forbidden', 'cross-origin requests are not allowed', {
-    hint: 'a reverse proxy must preserve the Host header or set X-Forwarded-Host',
+    hint: "list a web app in the listener's `origins`; a reverse proxy must preserve the Host header or set X-Forwarded-Host",
   });
 }
 
-/** A page cannot forge X-Forwarded-Host: that needs a CORS preflight, which the API never grants. */
+export function isSameOrigin(request: FastifyRequest): boolean {
+  const site = request.headers['sec-fetch-site'];
+  return site === 'same-origin' || (site === undefined && originMatchesHost(request));
+}
+
+/** A page cannot forge X-Forwarded-Host, because no CORS preflight allows that header. */
 function originMatchesHost({ headers }: FastifyRequest): boolean {
   if (headers.origin === undefined) return true;
   const originHost = /^https?:\/\/(.+)$/.exec(headers.origin)?.[1];

@@ -69,6 +69,17 @@ describe('browser protection', () => {
     expect(await exchange(server, get('Host: localhost\r\n'))).toMatch(/ 200 /);
   });
 
+  it('applies reloaded origins, and admits no anonymous request from them', async () => {
+    const { change, ...server } = await open();
+    const request = get(
+      'Host: localhost\r\nOrigin: https://app.example\r\nSec-Fetch-Site: cross-site\r\n',
+    ).replace('info', 'topics');
+    change({ origins: ['https://app.example'] });
+    expect(await exchange(server, request)).toMatch(/ 401 .*access-control-allow-origin: https:/s);
+    change({ origins: [] });
+    expect(await exchange(server, request)).toMatch(/ 403 /);
+  });
+
   it('accepts any Host on a non-loopback listener without an allowlist', () => {
     expect(isHostAllowed('any.example', { host: '0.0.0.0' })).toBe(true);
     const restricted = { host: '0.0.0.0', hosts: ['hub.example'] };
