@@ -9,7 +9,7 @@ import { startCluster } from '../helpers/cluster.ts';
 import { subscribe } from '../helpers/mqtt-operations.ts';
 import { unpackFixture } from '../release/data-archive.ts';
 import { newDirectory, spyOn } from '../src/backup/points/fixture.ts';
-import { CLEAN, drain, numbers, powerOff, produce, send, wake, wakeUp } from './traffic.ts';
+import { CLEAN, drain, numbers, powerOff, produce, send, wakeUp } from './traffic.ts';
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
@@ -199,50 +199,104 @@ test.each([1100, 2100])(
   },
 );
 
-test('a backlog of many topics waits for memory, and delays no small one', async () => {
-  const fleet = await start(DEFAULT, 'first', 'second', 'small');
-  for (const name of ['first', 'second'])
-    await Promise.all(numbers(OWN_TOPICS_MAX + 1).map((id) => send(fleet, `${name}/${id}`, id)));
-  await send(fleet, 'small', ['ON', 'OFF']);
-  const acquire = spyOn(Semaphore.prototype, 'acquire');
-  const first = await wakeSlowly(fleet, 'first');
-  await first.expect('publish');
-  const index = acquire.mock.calls.findIndex(
-    ([owner, topics]) => owner === 'first' && topics > OWN_TOPICS_MAX,
-  );
-  const memory = acquire.mock.contexts[index];
+/** Takes the rest of the node's memory for topics, and lets another backlog ask for it. Resolves once it has some. */
+async function compete(fleet: Fleet, memory: Semaphore) {
   await memory.acquire(undefined, SHARED_TOPICS_MAX - memory.bytes);
-  const second = await wake(fleet, 'second');
-  await expect.poll(() => memory.hasWaiters, POLL).toBe(true);
+  await fleet.add('rival');
+  await Promise.all(numbers(OWN_TOPICS_MAX + 1).map((id) => send(fleet, `rival/${id}`, id)));
+  expect(await wakeUp(fleet, 'rival')).toEqual(numbers(OWN_TOPICS_MAX + 1));
+}
+
+function watchMemory(): () => Semaphore {
+  const { mock } = spyOn(Semaphore.prototype, 'acquire');
+  return () =>
+    mock.contexts[
+      mock.calls.findIndex(([owner, topics]) => owner?.startsWith('gw') && topics > OWN_TOPICS_MAX)
+    ];
+}
+
+test('a small backlog needs none of the shared memory', async () => {
+  const fleet = await start(DEFAULT, 'gw', 'small');
+  await Promise.all(numbers(OWN_TOPICS_MAX + 1).map((id) => send(fleet, `gw/${id}`, id)));
+  await send(fleet, 'small', ['ON', 'OFF']);
+  const memory = watchMemory();
+  await (await wakeSlowly(fleet, 'gw')).expect('publish');
+  await memory().acquire(undefined, SHARED_TOPICS_MAX);
   expect(await wakeUp(fleet, 'small')).toEqual(['ON', 'OFF']);
-  await powerOff(fleet, first, 'first');
-  const held = memory.bytes;
-  expect(await drain(fleet, second, 'second')).toEqual(numbers(OWN_TOPICS_MAX + 1));
-  expect(memory.bytes).toBeLessThanOrEqual(held);
-  expect(memory.bytes).toBeLessThan(SHARED_TOPICS_MAX - OWN_TOPICS_MAX);
 });
 
-test('a fleet with large backlogs takes turns within the memory of its node', SLOW, async () => {
+describe('a stalled backlog that gives its memory to another', () => {
+  const ids = numbers(OWN_TOPICS_MAX + 50);
+  const words = (word: string) => ids.map((id) => `${word} ${id}`);
+
+  /** Only the third rule sends an OFF. */
+  async function fill(fleet, offQos: number) {
+    await Promise.all(ids.map((id) => send(fleet, `gw/${id}`, `ON ${id}`, { expirySeconds: 36_000 })));
+    await send(fleet, 'gw/door', 'open', { qos: offQos });
+    for (const word of ['DIM', 'OFF'])
+      await Promise.all(ids.map((id) => send(fleet, `gw/${id}`, `${word} ${id}`, { qos: offQos })));
+    fleet.clock.skip(HOUR);
+  }
+
+  test.each([
+    [1, 100],
+    [0, 100],
+    [1, ids.length + 100],
+  ])('gets the same commands, with OFF at QoS %i and a stall after %i', async (offQos, count) => {
+    const fleet = await start(LAYOUT, 'gw');
+    await fill(fleet, offQos);
+    const expected = [...words('ON'), ...words('OFF')];
+    const memory = watchMemory();
+    const device = await wakeSlowly(fleet, 'gw');
+    await expectCommands(device, ...expected.slice(0, count));
+    const { messageId } = await device.expect('publish');
+    await compete(fleet, memory());
+    device.send({ cmd: 'puback', messageId });
+    expect(await drain(fleet, device, 'gw')).toEqual(expected.slice(count + 1));
+  });
+
+  test('still ends each topic if it was resending', async () => {
+    const fleet = await start(LAYOUT, 'gw');
+    await fill(fleet, 0);
+    const first = await fleet.logIn(
+      'gw',
+      { properties: { receiveMaximum: 10, sessionExpiryInterval: 86_400 } },
+      5,
+    );
+    await subscribe(first, 'commands/gw/#');
+    for (const _ of numbers(10)) await first.expect('publish');
+    await powerOff(fleet, first, 'gw');
+    const memory = watchMemory();
+    const device = await fleet.logIn(
+      'gw',
+      { properties: { receiveMaximum: 1, sessionExpiryInterval: 86_400 } },
+      5,
+    );
+    const { messageId } = await device.expect('publish');
+    await compete(fleet, memory());
+    device.send({ cmd: 'puback', messageId });
+    expect(await drain(fleet, device, 'gw')).toEqual([...words('ON').slice(1), ...words('OFF')]);
+  });
+});
+
+test('sixteen stalled backlogs fill the memory of their node, and stop no other', SLOW, async () => {
   const names = numbers(17).map((id) => `gw${id}`);
   const fleet = await start(DEFAULT, ...names);
   const count = SHARED_TOPICS_MAX / 16;
   await Promise.all(numbers(count).map((id) => send(fleet, `@all/${id}`, id)));
-  const acquire = spyOn(Semaphore.prototype, 'acquire');
+  const memory = watchMemory();
   const devices = [];
   for (const name of names) {
+    if (devices.length === 16) expect(memory().bytes).toBe(SHARED_TOPICS_MAX);
     const device = await fleet.logIn(name, { clean: true, properties: { receiveMaximum: 1 } }, 5);
     await subscribe(device, 'commands/@all/#');
     devices.push(device);
     if (devices.length < names.length) await device.expect('publish');
   }
-  const memory = acquire.mock.contexts[acquire.mock.calls.findIndex(([, topics]) => topics === count)];
-  await expect.poll(() => memory.hasWaiters, POLL).toBe(true);
-  expect(memory.bytes).toBe(SHARED_TOPICS_MAX);
-  expect(devices.at(-1).received.map(({ cmd }) => cmd)).not.toContain('publish');
-  await powerOff(fleet, devices[0], names[0]);
   await expectCommands(devices.at(-1), ...numbers(count));
+  expect(memory().bytes).toBeLessThanOrEqual(SHARED_TOPICS_MAX);
   for (const device of devices) device.socket.destroy();
-  await expect.poll(() => memory.bytes, POLL).toBe(0);
+  await expect.poll(() => memory().bytes, POLL).toBe(0);
 });
 
 test('a sensor that never subscribes reads none of the broadcasts that wait for it', async () => {

@@ -17,7 +17,7 @@ import { OwedTopics } from './owed-topics.ts';
 import type { RecentDevices } from './recent-devices.ts';
 import { RepeatableCommands } from './repeatable-commands.ts';
 import { commandOf, RetainedCommands } from './retained-commands.ts';
-import { type Fate, fateOf, hasLater } from './rules.ts';
+import { type Fate, fateOf } from './rules.ts';
 
 const WRITE_INTERVAL_MS = 1000;
 /** The receive buffer of small firmware, such as PubSubClient's default. */
@@ -177,7 +177,7 @@ export class CommandSender {
   /** Call before the write that stores a command as sent at QoS 0. */
   announce(topic: string, position: StampedPosition, wasOffline: boolean): void {
     this.repeatable.overtake(topic);
-    if ((wasOffline || this.precedesClaim(position)) && this.#hasLater(topic, position))
+    if ((wasOffline || this.precedesClaim(position)) && this.lookAhead.hasLater(topic, position))
       this.owed.announce(topic);
   }
 
@@ -240,7 +240,8 @@ export class CommandSender {
     if (qos > 0 && session.inFlight.size === inFlightCount) return true;
     const packetId = qos === 0 ? 0 : session.inFlight.lastPacketId;
     if (isOverruled) this.owed.add(topic);
-    else if (!this.#hasLater(topic, stampedPositionOf(record))) this.owed.noteLastSent(topic, packetId);
+    else if (!this.lookAhead.hasLater(topic, stampedPositionOf(record)))
+      this.owed.noteLastSent(topic, packetId);
     if (qos === 1) this.repeatable.add(topic, packetId, wasStored);
     else this.repeatable.overtake(topic);
     return true;
@@ -249,13 +250,9 @@ export class CommandSender {
   /** Returns whether the command has later ones. Its packet then waits until the topic is stored as owed. */
   #storeBeforeSending(record: DecodedRecord): boolean {
     const topic = record.message.topicName;
-    if (!this.#hasLater(topic, stampedPositionOf(record))) return false;
+    if (!this.lookAhead.hasLater(topic, stampedPositionOf(record))) return false;
     if (!this.owed.isListed(topic)) this.#session.durable!.hold(NO_PACKET);
     return true;
-  }
-
-  #hasLater(topic: string, position: StampedPosition): boolean {
-    return !this.lookAhead.isComplete || hasLater(position, this.lookAhead.stateOf(topic)?.newest);
   }
 
   /** See {@link claimOf}. */

@@ -1,24 +1,27 @@
 // Keeps the backlog of a connected device current. It reads only when a waiting command must be decided.
 import type { Semaphore } from '../../../storage/base/semaphore.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
-import type { Partition } from '../../port/index.ts';
+import type { Partition, Timer } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { DecodedRecord } from '../reader/decoded-record.ts';
 import type { QueueCursor } from '../reader/queue-cursor.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
-import { isSamePartition } from '../state-records/stamped-position.ts';
+import { isSamePartition, type StampedPosition } from '../state-records/stamped-position.ts';
 import { sessionCursor } from '../subscriptions/log-source.ts';
 import { Backlog, type BacklogHost, type BacklogSource, type TopicState } from './backlog.ts';
 import type { OwedTopics } from './owed-topics.ts';
 import { currentCommandOf } from './retained-commands.ts';
-import type { Command } from './rules.ts';
+import { type Command, hasLater } from './rules.ts';
 
 /** A backlog with more topics waits for room in the node's {@link SHARED_TOPICS_MAX}. */
 export const OWN_TOPICS_MAX = 256;
 export const SHARED_TOPICS_MAX = 262_144;
 /** No backlog counts for more, so that one device cannot keep the others waiting. */
 const CHARGE_MAX = SHARED_TOPICS_MAX / 16;
+/** While others wait, a backlog is evicted after this time, plus a multiple of the time that reading it again would take. */
+const TURN_MS = 1000;
+const READS_PER_TURN = 4;
 
 export interface LookAheadHost extends BacklogHost {
   readonly dispatchers: Dispatchers;
@@ -34,15 +37,18 @@ export interface LookAheadOwner extends Pick<BacklogSource, 'commands' | 'kept' 
 export class LookAhead {
   /** Set after {@link isReady} has returned false. `Lag.resume` follows. Never rejects. */
   pending: Promise<void> | undefined;
-  /** False if a part of the queue was unreadable, so that any command may have later ones. */
-  isComplete = true;
   readonly #session: Session;
   readonly #host: LookAheadHost;
   readonly #owner: LookAheadOwner;
   #backlog: Backlog | undefined;
   /** Nothing has been sent since the last read. Otherwise a steady stream of commands would stop the waiting ones. */
   #isFresh = false;
+  /** False if a part of the queue was unreadable, so that any command may have later ones. */
+  #isComplete = true;
+  /** The backlog has given up its topics. The next waiting command reads it again, as after a reconnect. */
+  #isEvicted = false;
   #charge = 0;
+  #turnTimer: Timer | undefined;
 
   constructor(session: Session, host: LookAheadHost, owner: LookAheadOwner) {
     this.#session = session;
@@ -81,6 +87,11 @@ export class LookAhead {
     return this.#backlog?.topics.get(topic);
   }
 
+  hasLater(topic: string, position: StampedPosition): boolean {
+    const state = this.stateOf(topic);
+    return !this.#isComplete || (state ? hasLater(position, state.newest) : this.#isEvicted);
+  }
+
   /** Call when the cursors pass a command that is not sent yet. */
   noteHeld(record: DecodedRecord): void {
     if (this.stateOf(record.message.topicName) === undefined) return;
@@ -90,9 +101,10 @@ export class LookAhead {
 
   /** @param isSending whether the commands that have arrived since the last read matter too */
   isReady({ source, offset }: DecodedRecord, isSending: boolean): boolean {
+    if (this.#isEvicted) void this.read(isSending);
     if (this.pending !== undefined) return false;
     const ends = this.#backlog?.ends;
-    if (this.#isFresh || !this.isComplete) {
+    if (this.#isFresh || !this.#isComplete) {
       if (isSending) this.#isFresh = false;
       return true;
     }
@@ -123,8 +135,8 @@ export class LookAhead {
   clear(): void {
     if (this.pending !== undefined) return;
     this.#backlog = undefined;
-    this.isComplete = true;
-    this.#isFresh = false;
+    this.#isComplete = true;
+    this.#isFresh = this.#isEvicted = false;
     if (this.#charge > 0) this.#release();
   }
 
@@ -143,11 +155,12 @@ export class LookAhead {
 
   async #read(): Promise<void> {
     const session = this.#session;
-    const { dispatchers, queues, sharedTopics } = this.#host;
+    const { hub, dispatchers, queues, sharedTopics } = this.#host;
     // A live record gets its cursor once it has been refused.
     await undefined;
-    const isFirst = this.#backlog === undefined;
-    const backlog = this.#backlog ?? new Backlog();
+    const startMs = hub.clock.monotonic();
+    const isFirst = this.#backlog === undefined || this.#isEvicted;
+    const backlog = isFirst ? new Backlog() : this.#backlog!;
     const { partitions } = this;
     const positions = this.#positionsIn(partitions);
     const source = {
@@ -174,10 +187,27 @@ export class LookAhead {
     for (const { log, offset } of positions)
       backlog.ends.set(log, Math.max(offset, backlog.ends.get(log) ?? 0));
     this.#backlog = backlog;
-    this.isComplete &&= isComplete;
+    this.#isEvicted = false;
+    this.#isComplete &&= isComplete;
+    if (isFirst && this.#charge > 0)
+      this.#endTurnAfter(TURN_MS + READS_PER_TURN * (hub.clock.monotonic() - startMs));
     if (!isFirst || !isComplete || session.closed) return;
     this.#owner.owed.keepIf((topic) => this.stateOf(topic)?.newest !== undefined);
     this.#setStops(backlog);
+  }
+
+  /** A device that stops reading must not keep the others waiting. */
+  #endTurnAfter(delayMs: number): void {
+    this.#turnTimer = this.#host.hub.clock.setTimer(delayMs, () => {
+      if (this.pending !== undefined || !this.#host.sharedTopics.hasWaiters)
+        return this.#endTurnAfter(TURN_MS);
+      const { topics } = this.#backlog!;
+      // A resend cannot wait for a read, so the topics that are in flight stay.
+      if (!this.#session.lag?.isResending) topics.clear();
+      for (const [topic, { first }] of topics) if (first === undefined) topics.delete(topic);
+      this.#isEvicted = true;
+      this.#release();
+    });
   }
 
   #setStops({ topics }: Backlog): void {
@@ -200,6 +230,7 @@ export class LookAhead {
   }
 
   #release(): void {
+    this.#turnTimer?.cancel();
     this.#host.sharedTopics.release(this.#charge);
     this.#charge = 0;
   }
