@@ -151,7 +151,12 @@ export type Cancellation =
       readonly retained?: number;
     }
   | { readonly refused: 'no-session' }
-  | { readonly refused: 'unavailable'; readonly message: string };
+  | {
+      readonly refused: 'unavailable';
+      readonly message: string;
+      /** Nothing was dropped, and a retry would fail too. */
+      readonly isAtLimit?: boolean;
+    };
 
 /** A stored command that cannot reach the device that it names. @internal */
 export interface WrongAddress {

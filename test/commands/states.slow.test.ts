@@ -1,10 +1,13 @@
 // A command is reported as dropped exactly when its device cannot get it any more.
 import { describe, expect, test } from 'vitest';
+import { HELD_MAX } from '../../protocols/mqtt/state-records/held-record.ts';
 import { expectCommands } from '../end-to-end/added-fleet.ts';
 import { subscribe } from '../helpers/mqtt-operations.ts';
 import { asking, produceBatch, request, useFleet } from './site.ts';
+import { numbers, send } from './traffic.ts';
 
 const RETAIN = { 'mqtt.retain': '1' };
+const SLOW = { timeout: 120_000 };
 
 describe.each([1, 3])('on %i node(s)', (nodeCount) => {
   const fleet = useFleet(nodeCount);
@@ -45,6 +48,32 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
       await fleet.expectReceipts(name, 'open cancelled', 'eco acknowledged', 'next acknowledged');
     },
   );
+
+  test('cancelling spares every retained command, or else is refused', SLOW, async () => {
+    await fleet.add('gw');
+    await fleet.leave(await listen('gw', 'commands/gw/#', false), 'gw');
+    const ids = numbers(HELD_MAX + 1);
+    await Promise.all(ids.map((id) => send(fleet, `gw/${id}`, id, { retain: true })));
+    await fleet.command('gw', 'open');
+    await fleet.awaitReadable('commands');
+    await expect(request(fleet, 'POST', 'mqtt/devices/gw/messages:cancel')).rejects.toThrow(
+      /limit_reached.*nothing was cancelled.*4096 retained.*retained clear/,
+    );
+    expect(await fleet.get('commands/open?to=gw')).toMatchObject({ state: 'waiting' });
+    await fleet.polylog(`retained clear commands/gw/${ids.pop()}`);
+    expect(await request(fleet, 'POST', 'mqtt/devices/gw/messages:cancel')).toMatchObject({
+      retained: HELD_MAX,
+    });
+    const device = await fleet.logIn('gw');
+    await fleet.command('gw', 'next');
+    const received: string[] = [];
+    while (received.at(-1) !== 'next') {
+      const { payload, messageId } = await device.expect('publish');
+      device.send({ cmd: 'puback', messageId });
+      received.push(`${payload}`);
+    }
+    expect(received.sort()).toEqual([...ids, 'next'].sort());
+  });
 
   test.each([true, false])(
     'a retained command that is then cleared never arrives; clean: %s',
@@ -92,6 +121,24 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
     await produceBatch(fleet, [asking('commands/@south', 'setting', RETAIN)]);
     await expectCommands(await listen('newcomer', 'commands/@south/#', true), 'setting');
     expect((await fleet.get('commands/setting')).counts.dropped).toBe(0);
+  });
+});
+
+describe.each([1, 3])('with over 1,000 waiting members on %i node(s)', (nodeCount) => {
+  const fleet = useFleet(nodeCount);
+
+  test('a late member and an expired command count as dropped', SLOW, async () => {
+    const devices = numbers(1100).map((id) => ({ name: `m${id}` }));
+    await fleet.add('late');
+    for (const part of [devices.slice(0, 550), devices.slice(550)])
+      await request(fleet, 'POST', 'device-logins:add', { devices: part });
+    await fleet.polylog('access allow @devices read --mqtt commands/@east/#');
+    await fleet.settle();
+    await request(fleet, 'POST', 'commands', { to: '@east', id: 'on', payload: 'on' });
+    await subscribe(await fleet.logIn('late'), 'commands/@east/#');
+    expect((await fleet.get('commands/on')).counts).toMatchObject({ dropped: 1, waiting: 1100 });
+    const brief = { to: '@all', payload: 'off', expirySeconds: 1, waitMs: 1500 };
+    expect((await request(fleet, 'POST', 'commands', brief)).counts).toMatchObject({ dropped: 1100 });
   });
 });
 

@@ -15,13 +15,11 @@ import { arrivalMs } from '../records/arrival-time.ts';
 import type { CommandPause } from '../session/command-pause.ts';
 import type { Session } from '../session/session.ts';
 import type { SessionPersistence } from '../session/session-persistence.ts';
-import type { HeldCommand } from '../state-records/held-record.ts';
+import { HELD_MAX, type HeldCommand } from '../state-records/held-record.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
 import type { CommandSender, SenderHost } from './command-sender.ts';
 
-/** Further commands without a matching subscription wait in the log, and delay those after them. */
-export const HELD_MAX = 4096;
 /** Each session can hold this many. The others need room in the node's {@link SHARED_MAX}. */
 const OWN_MAX = 256;
 const SHARED_MAX = 131_072;

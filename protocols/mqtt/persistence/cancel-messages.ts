@@ -5,6 +5,7 @@ import { deviceTopicsOf } from '../../mapping/device-topics.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
 import type { AppendRejected, Cancellation, Hub } from '../../port/index.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
+import { HELD_MAX } from '../state-records/held-record.ts';
 import { type LogPosition, mergePositions } from '../state-records/log-positions.ts';
 import { toLogPosition } from '../state-records/position-snapshot.ts';
 import type { EndedSessions } from './ended-sessions.ts';
@@ -12,8 +13,6 @@ import type { SessionChanges, SessionStore } from './session-store.ts';
 
 /** Beyond any log, so that a cancelled exchange does not show its record as acknowledged. */
 const NO_OFFSET = 2 ** 48 - 1;
-/** Further retained commands arrive only with a new subscription, and without a receipt. */
-const RETAINED_HELD_MAX = 256;
 
 /** Call within the session's queue of operations. Rejects if the session cannot be read. */
 export async function cancelMessages(
@@ -32,13 +31,16 @@ export async function cancelMessages(
   ]);
   if (!backlog.isCurrent || partitions.some(({ hasKnownEnd }) => !hasKnownEnd))
     return { refused: 'unavailable', message: 'A partition that the session subscribes to is unavailable' };
+  if ((await ended.countRetained(backlog)) > HELD_MAX) {
+    const message = `more than ${HELD_MAX} retained commands wait for the device`;
+    return { refused: 'unavailable', message, isAtLimit: true };
+  }
   const ends = backlog.queue.cursors.flatMap(({ source, offset, end }) =>
     end > offset ? toLogPosition(source, end) : [],
   );
   const dropped = await ended.dropCancelled(store.index.get(clientId)!, clientId, backlog);
   if (typeof dropped === 'string') return { refused: 'unavailable', message: dropped };
-  const { cancelled, retained } = dropped;
-  const held = retained.slice(0, RETAINED_HELD_MAX);
+  const { cancelled, retained: held } = dropped;
   const cursors = subscriptions.size === 0 ? undefined : mergePositions(delivery.cursors ?? [], ends);
   // MQTT no longer queues the retained commands, so that clearing or replacing one still withdraws it.
   const claims = [...subscriptions.keys()]
@@ -56,7 +58,7 @@ export async function cancelMessages(
   if (failure !== undefined) return { refused: 'unavailable', message: failure.message };
   const sentHeld = backlog.held?.filter(({ wasSent }) => wasSent) ?? [];
   const alreadySent = backlog.unacknowledged.length + sentHeld.length;
-  return { cancelled, alreadySent, ...(retained.length > 0 && { retained: retained.length }) };
+  return { cancelled, alreadySent, ...(held.length > 0 && { retained: held.length }) };
 }
 
 function endsOf(positions: readonly LogPosition[]): LogPosition[] {

@@ -144,6 +144,21 @@ export class EndedSessions {
     return problem ?? { cancelled: scan.waitingCount, retained };
   }
 
+  /** The number of commands that {@link dropCancelled} would spare. */
+  async countRetained({ queue, held = [], loadForecast }: Backlog): Promise<number> {
+    const { queues, forecasts } = this.#options;
+    const forecast = await loadForecast?.();
+    if (forecast === undefined) return 0;
+    let count = 0;
+    const visit = (item: QueuedMessage) => {
+      if (forecasts.isRetainedCommand(item) && forecast(item) === 'send') count++;
+      return true;
+    };
+    await queues.visitPositions(held, visit);
+    await queues.visit(queue, visit, undefined, this.#passes);
+    return count;
+  }
+
   /**
    * Drops the requests for receipts, and then all other messages. `finished` does not wait for a scan of the others that
    * continues in the background. Neither promise rejects.

@@ -17,6 +17,8 @@ import { type RecordParser, RecordWriter } from './record-bytes.ts';
 import { HELD_CHUNK, OWED_CHUNK } from './subscription-record.ts';
 
 export const OWED_CHUNKS_MAX = HELD_CHUNK - OWED_CHUNK;
+/** The record is written whole. Further commands without a matching subscription wait in the log, and delay later ones. */
+export const HELD_MAX = 4096;
 
 const VERSION = 1;
 const FIELDS = 6;

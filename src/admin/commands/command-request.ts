@@ -153,7 +153,8 @@ export class CommandRequest {
     const reader = new ReceiptReader(hub, scanner, command, tally, receiptsStart);
     await reader.read(waitMs, this.#cancellation.signal);
     const inquiry = { target: this.#target, command, to, tally, reader, signal: this.#cancellation.signal };
-    await countLateMembers(inquiry);
+    // No member is late for a command that this request has only just stored.
+    if (recipients === undefined || waitMs > 0) await countLateMembers(inquiry);
     const expiresAtMs = await countExpired(inquiry);
     // The rules may have changed during the wait.
     if (!mayFollow(hub, principal, command))

@@ -8,7 +8,6 @@ import { arrivalMsOf, type StoredCommand } from './stored-command.ts';
 import type { Tally } from './tally.ts';
 
 /** Each waiting device costs a read of its session, in a cluster on another node. */
-const WAITING_DEVICES_MAX = 1000;
 const DEVICES_PER_STEP = 16;
 
 /** A command whose receipts have been read. */
@@ -22,7 +21,7 @@ export interface Inquiry {
 }
 
 export function canExamine({ tally: { counts }, reader }: Inquiry): boolean {
-  return !reader.isPartial && counts.waiting > 0 && counts.waiting <= WAITING_DEVICES_MAX;
+  return !reader.isPartial && counts.waiting > 0;
 }
 
 export async function countMissed(

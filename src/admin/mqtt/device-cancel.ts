@@ -22,7 +22,7 @@ const resultSchema = z
 
 export function deviceCancelRoute(server: HttpServer, target: AdminTarget): void {
   server.post('/api/v1/mqtt/devices/:client/messages::cancel', {
-    config: { role: 'operator', errorCodes: ['not_found', 'storage', 'not_ready'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'limit_reached', 'storage', 'not_ready'] },
     schema: {
       operationId: 'cancelMqttDeviceMessages',
       summary: "Drop a session's messages and keep its subscriptions, first disconnecting its client.",
@@ -36,6 +36,10 @@ export function deviceCancelRoute(server: HttpServer, target: AdminTarget): void
         throw new AdminError('storage', `the session of ${clientId} cannot be read`, { cause: error });
       });
       if (result.refused === 'no-session') throw sessionNotFoundError(clientId);
+      if (result.refused === 'unavailable' && result.isAtLimit)
+        throw new AdminError('limit_reached', `nothing was cancelled: ${result.message}`, {
+          hint: 'remove some with polylog retained clear, or delete the session to drop its whole queue',
+        });
       if (result.refused === 'unavailable')
         throw new AdminError('not_ready', `the messages may still be queued: ${result.message}`);
       const { cancelled, alreadySent, retained } = result;
