@@ -382,7 +382,9 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const deviceClocks = new DeviceClocks(hub.clock);
     const willContext = { hub, routes, retained, counters, deviceClocks, hooks: this.#hooks };
     const devices = new Devices(hub, options);
-    const outcomes = new Outcomes(hub, counters, options);
+    const usesName = async (name: string): Promise<boolean> =>
+      (await sessions.peek(name))?.hasUsedName === true;
+    const outcomes = new Outcomes(hub, counters, options, usesName);
     if (options.keptLifetimeMs === undefined) await hub.commandCutoffs.noteUpgrade();
     const forecasts = new Forecasts({ hub, queues: dispatchers.queues, retained }, options);
     const ended = new EndedSessions({

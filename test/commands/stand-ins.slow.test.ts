@@ -3,7 +3,7 @@ import type { IConnectPacket } from 'mqtt-packet';
 import { describe, expect, test } from 'vitest';
 import { crashImageOf, expectCommands, POLL, startFleet } from '../end-to-end/added-fleet.ts';
 import { type Connected, publish, subscribe } from '../helpers/mqtt-operations.ts';
-import { newDirectory } from '../src/backup/points/fixture.ts';
+import { newDirectory, spyOn } from '../src/backup/points/fixture.ts';
 import { request, useFleet } from './site.ts';
 
 const EMPTY_ID = { clientId: '', clean: true };
@@ -86,6 +86,57 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
     expect(resumed.connack.sessionPresent).toBe(true);
     await expectCommands(resumed, 'waits');
   });
+
+  test.each(['before', 'after'])(
+    'a debugging subscriber from %s the first connection causes no receipt for a command that still waits',
+    async (when) => {
+      const name = `valve-${when}`;
+      const filter = `commands/${name}/#`;
+      await fleet.add(name, `child-${when}`);
+      await fleet.polylog(`access allow ${name} read --mqtt commands/child-${when}`);
+      await fleet.settle();
+      const early = when === 'before' ? await listen(name, filter) : undefined;
+      if (early) await expectNothing(early);
+      await fleet.leave(await listen(name, filter, { clean: true }), name);
+      const debugging = early ?? (await listen(name, filter));
+      await subscribe(debugging, `commands/child-${when}`);
+      await fleet.command(name, `open-${when}`);
+      await expectCommands(debugging, `open-${when}`);
+      // A gateway's receipts for other devices stay, and follow the earlier ones.
+      await fleet.command(`child-${when}`, 'relayed');
+      await expectCommands(debugging, 'relayed');
+      await fleet.expectReceipts(name, 'relayed acknowledged');
+      expect(await fleet.get(`commands/open-${when}?to=${name}`)).toMatchObject({ state: 'waiting' });
+      await expectCommands(await listen(name, filter, { clean: true }), `open-${when}`);
+      await fleet.expectReceipts(name, 'relayed acknowledged', `open-${when} acknowledged`);
+    },
+  );
+
+  test('a device that another empty client ID has displaced keeps its receipts', async () => {
+    await fleet.add('lamp');
+    const lamp = await listen('lamp', 'commands/lamp');
+    await expectNothing(lamp);
+    await fleet.leave(await listen('lamp', 'commands/lamp'), 'lamp');
+    await fleet.command('lamp', 'on');
+    await expectCommands(lamp, 'on');
+    await fleet.expectReceipts('lamp', 'on acknowledged');
+  });
+
+  if (nodeCount > 1)
+    test('the queue stays untouched until the cluster is upgraded', async () => {
+      await fleet.add('early');
+      await fleet.command('early', 'waited');
+      const levels = [1, 2, 3].map(() =>
+        spyOn(fleet.broker.hub.cluster.multiNode!, 'featureLevel').mockReturnValue(9),
+      );
+      const device = await listen('early', 'commands/early');
+      await fleet.command('early', 'live');
+      await expectCommands(device, 'live');
+      await fleet.expectReceipts('early', 'live acknowledged');
+      await pollDevice('early').toMatchObject({ neverConnected: true, queued: 2 });
+      for (const level of levels) level.mockRestore();
+      await expectCommands(await listen('early', 'commands/early'), 'waited', 'live');
+    });
 
   test('a publisher with the login neither takes the queue nor displaces its holder', async () => {
     await fleet.add('meter');

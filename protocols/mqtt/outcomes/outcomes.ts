@@ -61,13 +61,20 @@ export class Outcomes {
     hub: Hub,
     counters: MqttCounters,
     limits: Pick<MqttOptions, 'outcomeBytesMax' | 'receiptBytesMax'>,
+    usesName: ReceiptHost['usesName'] = async () => false,
   ) {
     this.#hub = hub;
     this.#log = hub.log;
     this.#counters = counters;
     this.recent = new RecentOutcomes(limits.outcomeBytesMax);
     const topic = new EventTopic(hub, 'receiptsTopic');
-    this.#receipts = { hub, topic, memory: new FairShare(limits.receiptBytesMax), active: new LazySet() };
+    this.#receipts = {
+      hub,
+      topic,
+      usesName,
+      memory: new FairShare(limits.receiptBytesMax),
+      active: new LazySet(),
+    };
   }
 
   /**

@@ -6,6 +6,7 @@ import { LazyMap, type LazySet } from '../../../storage/base/lazy-map.ts';
 import { delay, withDeadline } from '../../../storage/base/timeout.ts';
 import type { Owner } from '../../access/owners.ts';
 import { isKnownDevice } from '../../mapping/command-storage.ts';
+import { deviceTopicsOf } from '../../mapping/device-topics.ts';
 import { RECEIPT_BYTES } from '../../mapping/receipts.ts';
 import type { Hub, Principal } from '../../port/index.ts';
 import type { EventTopic } from '../events/event-topic.ts';
@@ -35,6 +36,8 @@ interface Receipt {
   readonly outcome: Outcome | AddressDrop;
   readonly detail: string | undefined;
   readonly atMs: number;
+  /** See {@link isUnverified}. */
+  readonly isUnverified: boolean;
 }
 
 /** The parts that the writers of a node share. */
@@ -45,6 +48,8 @@ export interface ReceiptHost {
   readonly memory: FairShare;
   /** The writers that have unwritten receipts. */
   readonly active: LazySet<ReceiptWriter>;
+  /** Whether the device has a session, and has connected under its name. Rejects if that is unknown. */
+  usesName(name: string): Promise<boolean>;
 }
 
 export interface ReceiptClient {
@@ -155,7 +160,14 @@ export class ReceiptWriter {
       this.#lastWrite = this.#lastWrite.then(() => this.#writeBatch(batch));
       active.add(this);
     }
-    this.#nextBatch.push({ request, outcome, detail, atMs: hub.clock.now() });
+    const atMs = hub.clock.now();
+    this.#nextBatch.push({
+      request,
+      outcome,
+      detail,
+      atMs,
+      isUnverified: isUnverified(hub, this.#client, request),
+    });
     this.#unwrittenCount++;
     topic.counts.pending++;
   }
@@ -194,13 +206,13 @@ export class ReceiptWriter {
   async #attempt(receipts: readonly Receipt[]): Promise<Receipt[]> {
     const { hub, topic } = this.#host;
     const clientId = recipientName(hub, this.#client);
-    const failures = await Promise.all(
-      receipts.map((receipt) =>
-        topic
-          .publish({ clientId, key: receipt.request.id, json: toJson(clientId, receipt), needsFlush: true })
-          .then((failure) => failure?.message, String),
-      ),
-    );
+    const usesName = receipts.some((each) => each.isUnverified) && this.#host.usesName(clientId);
+    const write = async (receipt: Receipt) => {
+      if (receipt.isUnverified && (await usesName)) return undefined;
+      const json = toJson(clientId, receipt);
+      return (await topic.publish({ clientId, key: receipt.request.id, json, needsFlush: true }))?.message;
+    };
+    const failures = await Promise.all(receipts.map((receipt) => write(receipt).catch(String)));
     const message = failures.find((failure) => failure !== undefined);
     if (message !== undefined && this.problem === undefined)
       hub.log.warn('mqtt-receipts-delayed', { clientId, message });
@@ -212,6 +224,17 @@ export class ReceiptWriter {
 /** An added device that sends an empty client ID gets a new one for each connection, which no sender can know. */
 function recipientName(hub: Hub, { clientId, principal: { name } }: ReceiptClient): string {
   return isAssignedClientId(clientId) && isKnownDevice(hub, name) ? name : clientId;
+}
+
+/**
+ * Whether a connection with an empty client ID has got its device's or a group's command outside the device's queue. If the
+ * device uses its name, that is another program, such as a debugging subscriber, and the command still waits.
+ */
+function isUnverified(hub: Hub, client: ReceiptClient, { mqttTopic }: ReceiptRequest): boolean {
+  const name = recipientName(hub, client);
+  if (name === client.clientId) return false;
+  const target = deviceTopicsOf(hub.settings).targetOf(mqttTopic);
+  return target === name || target?.startsWith('@') === true;
 }
 
 function toJson(clientId: string, { request, outcome, detail, atMs }: Receipt): string {

@@ -30,6 +30,7 @@ import {
   encodeReceived,
   encodeSession,
   hasPublishScan,
+  hasUsedName,
   idOfKey,
   RECORD_KIND,
   recordKey,
@@ -100,6 +101,8 @@ export interface SessionContents {
   readonly passedStamp?: number | undefined;
   readonly held?: StoredDelivery['held'];
   readonly notes?: StoredDelivery['notes'];
+  /** See {@link hasUsedName}. Release 0.10.0 omits it. */
+  readonly hasUsedName?: boolean | undefined;
 }
 
 const NO_DELIVERY: StoredDelivery = { cursors: undefined, lastPacketId: 0, inFlight: [] };
@@ -385,6 +388,7 @@ export class SessionStore {
       inFlight,
       ...(held && { held }),
       ...(notes && { notes }),
+      hasUsedName: hasUsedName(stored.session),
       replayEnds,
       passedStamp: stored.delivery.checkpoint?.passedStamp,
       will,

@@ -5,7 +5,7 @@ import type { Access, Hub, Principal, UserAdmin } from '../../port/index.ts';
 import { MqttError, notAuthorized, unavailableError } from '../errors.ts';
 import { isOwnedBy } from '../persistence/session-rules.ts';
 import { REASON } from '../reason-codes.ts';
-import { isUnused, type StoredSession } from '../state-records/session-records.ts';
+import { hasUsedName, type StoredSession } from '../state-records/session-records.ts';
 
 /**
  * @param owner undefined if there is no session, or if it was stored while security was disabled
@@ -23,7 +23,7 @@ export function checkOwner(
 
 /** @throws MqttError unless a connection with an empty client ID may take this session of its device. */
 export function checkStandIn(session: StoredSession | undefined): void {
-  if (isUnused(session) || session?.hasOnlyStandIns) return;
+  if (session !== undefined && !hasUsedName(session)) return;
   throw new MqttError('client-id', REASON.CLIENT_IDENTIFIER_NOT_VALID, 'The device uses its own client ID');
 }
 

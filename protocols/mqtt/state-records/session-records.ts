@@ -100,6 +100,11 @@ export function isUnused(
   return session?.isPrepared === true && !session.hasConnected && session.disconnectedAtMs >= 0;
 }
 
+/** Whether the session's device has connected with its name as the client ID. */
+export function hasUsedName(session: StoredSession): boolean {
+  return !isUnused(session) && !session.hasOnlyStandIns;
+}
+
 export interface StoredWill {
   readonly topic: string;
   readonly payload: Buffer;

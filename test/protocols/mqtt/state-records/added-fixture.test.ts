@@ -5,6 +5,8 @@ import { decodeDelivery, hasHeldCommands } from '../../../../protocols/mqtt/stat
 import { decodeHeld, encodeHeld, encodeOwed } from '../../../../protocols/mqtt/state-records/held-record.ts';
 import {
   decodeSession,
+  encodeSession,
+  hasUsedName,
   isQueue,
   isUnused,
 } from '../../../../protocols/mqtt/state-records/session-records.ts';
@@ -51,6 +53,14 @@ it('reads the queue of a clean device, whose held commands are no subscriptions'
   expect(decodeDelivery(delivery!).inFlight).toMatchObject([
     { awaited: 'puback', commandSends: 5, wantsReceipt: true },
   ]);
+});
+
+it('reads and writes the session of a device that has only had empty client IDs', () => {
+  const [named, nameless] = ['device-queue-1.txt', 'device-queue-4.txt'].map((name) => recordsOf(name)[0]!);
+  const { session } = decodeSession(nameless!);
+  expect(session).toEqual({ ...decodeSession(named!).session, hasOnlyStandIns: true });
+  expect([hasUsedName(session), hasUsedName(decodeSession(named!).session)]).toEqual([false, true]);
+  expect(encodeSession(session)).toEqual(nameless);
 });
 
 it('reads the notes after the held commands', () => {
