@@ -60,8 +60,12 @@ class Rules {
   }
 }
 
-/** @param skip absent if the hub's time cannot be changed */
-export async function runRulesModel(fleet: Fleet, seed: number, rounds: number, skip?: (ms: number) => void) {
+export async function runRulesModel(
+  fleet: Fleet,
+  seed: number,
+  rounds: number,
+  skip: (ms: number) => unknown,
+) {
   const random = new SeededRandom(seed);
   const rules = new Rules(seed % 2 === 0);
   const name = `relay-${seed}`;
@@ -93,10 +97,10 @@ export async function runRulesModel(fleet: Fleet, seed: number, rounds: number, 
   for (let round = 1; round <= rounds; round++) {
     for (let count = random.below(8); count > 0; count--) {
       if (random.chance(0.8)) await publish(random.pick(['a', 'a', 'b']), random.pick(KINDS));
-      else if (skip) {
+      else {
         const waitS = random.pick(WAITS_S.slice(0, rules.nowS < 100 * HOUR_S ? 2 : 1));
         rules.nowS += waitS;
-        skip(waitS * 1000);
+        await skip(waitS * 1000);
       }
     }
     await publish(`end-${round}`, {});

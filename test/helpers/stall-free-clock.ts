@@ -14,6 +14,7 @@ export class StallFreeClock implements Clock {
   #stepMaxMs = STEP_MAX_MS;
   #tickedAtMs = SYSTEM_CLOCK.monotonic();
   #stalledMs = 0;
+  #skippedMs = 0;
   #ticker: Timer | undefined;
 
   /** @param isStalled sampled at every tick; while it holds, the monotonic time and the timers stand still */
@@ -23,12 +24,12 @@ export class StallFreeClock implements Clock {
   }
 
   now(): number {
-    return SYSTEM_CLOCK.now();
+    return SYSTEM_CLOCK.now() + this.#skippedMs;
   }
 
   monotonic(): number {
     const limitMs = this.#ticker ? this.#tickedAtMs + this.#stepMaxMs : Number.POSITIVE_INFINITY;
-    return Math.min(SYSTEM_CLOCK.monotonic(), limitMs) - this.#stalledMs;
+    return Math.min(SYSTEM_CLOCK.monotonic(), limitMs) - this.#stalledMs + this.#skippedMs;
   }
 
   setTimer(delayMs: number, callback: () => void): Timer {
@@ -40,6 +41,11 @@ export class StallFreeClock implements Clock {
     };
     let timer = SYSTEM_CLOCK.setTimer(delayMs, fireIfDue);
     return { cancel: () => timer.cancel() };
+  }
+
+  /** Moves both times, as a downtime does. It fires no timer early. */
+  skip(durationMs: number): void {
+    this.#skippedMs += durationMs;
   }
 
   /** Stops detecting stalls. */

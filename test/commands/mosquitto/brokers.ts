@@ -111,7 +111,9 @@ export async function withHub<Result>(
 
 /** Each connection goes to the next node. */
 async function withCluster(fleet: Fleet, use: (hub: Broker) => Promise<void>): Promise<void> {
-  const cluster = await startCluster({ toml: `anonymous = true\n${tomlOf('keep_commands = "1d"')}` });
+  const cluster = await startCluster({
+    toml: `anonymous = true\n${tomlOf(`keep_commands = ${fleet.keepCommands ?? '"1d"'}`)}`,
+  });
   const nodes = new AddedFleet(() => cluster.nodes.map(({ broker }) => broker));
   const loginOf = (username: string, clientId: string) => ({
     clientId,
