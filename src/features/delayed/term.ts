@@ -15,6 +15,7 @@ import { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { AppendBarrier } from './append-barrier.ts';
 import type { Entry } from './due-index.ts';
 import { CorrectedTimes } from './due-times.ts';
+import { checkRecipient } from './former-device.ts';
 import { resolveRecord } from './kafka-target.ts';
 import { type LoadedMessage, MessageReader } from './message-reader.ts';
 import type { Pending } from './pending.ts';
@@ -76,9 +77,10 @@ export class Term {
     const { hub, resolvePublish } = this.services;
     const refusal = checkStoredPrincipal(hub, message.principal);
     if (refusal !== undefined) return { refused: refusal.refused, message: toSentence(refusal) };
-    return message.protocol === 'mqtt'
-      ? resolvePublish(message)
-      : resolveRecord(hub, message, entry.sequence);
+    return (
+      checkRecipient(hub, message) ??
+      (message.protocol === 'mqtt' ? resolvePublish(message) : resolveRecord(hub, message, entry.sequence))
+    );
   }
 
   async write(records: readonly StateRecord[]): Promise<AppendRejected | undefined> {
