@@ -1,31 +1,38 @@
 // Keeps the stored messages of a name's previous device from a device that started with nothing.
 
-import type { Hub, LastValue, Principal } from '../port/index.ts';
+import type { Owner } from '../access/owners.ts';
+import type { Hub } from '../port/index.ts';
 import { deviceTopicsOf } from './device-topics.ts';
-import { intersects } from './pattern.ts';
-import { filterPattern } from './reach.ts';
 import { matchesFilter } from './topic-filter.ts';
 
-/** The earliest time from which the user may replay these filters. Undefined if there is no limit. */
-export function replayFloorMs(
-  hub: Hub,
-  { name }: Principal,
-  requests: readonly { readonly filter: string }[],
-): number | undefined {
-  const startMs = hub.users.deviceLogins?.historyStartMs(name);
-  if (startMs === undefined) return undefined;
-  const own = deviceTopicsOf(hub.settings).ownFilters(name).map(filterPattern);
-  const hasOwn = requests.some(({ filter }) => own.some((each) => intersects(each, filterPattern(filter))));
-  return hasOwn ? startMs : undefined;
+export interface RecordTimes {
+  /** The arrival stamp; 0 if the record has none. */
+  readonly stamp: number;
+  readonly timestampMs: number;
 }
 
-/** Returns the test for the last values that the user must not get. Undefined if there are none. */
-export function predecessorsValues(
-  hub: Hub,
-  { name }: Principal,
-): ((value: LastValue) => boolean) | undefined {
-  const startMs = hub.users.deviceLogins?.historyStartMs(name);
-  if (startMs === undefined) return undefined;
-  const own = deviceTopicsOf(hub.settings).ownFilters(name);
-  return ({ topic, timestampMs }) => timestampMs < startMs && own.some((each) => matchesFilter(each, topic));
+/** A publisher can choose a record's timestamp, so that counts only for a record without a stamp. */
+export function storedAtMs({ arrivals }: Hub, { stamp, timestampMs }: RecordTimes): number {
+  return stamp === 0 ? timestampMs : arrivals.timeOf(stamp);
+}
+
+/** The part of the log that belongs to an earlier device of a user's name. */
+export interface Predecessor {
+  /** The filters of the name's own topics. */
+  readonly filters: readonly string[];
+  hasTopic(topic: string): boolean;
+  /** Whether the record arrived before the earlier device's removal. */
+  hasTime(record: RecordTimes): boolean;
+}
+
+/** Returns undefined unless the user is a device that started with nothing under a used name. */
+export function predecessorOf(hub: Hub, user: Owner): Predecessor | undefined {
+  const startMs = user === undefined ? undefined : hub.users.deviceLogins?.historyStartMs(user);
+  if (user === undefined || startMs === undefined) return undefined;
+  const filters = deviceTopicsOf(hub.settings).ownFilters(user);
+  return {
+    filters,
+    hasTopic: (topic) => filters.some((filter) => matchesFilter(filter, topic)),
+    hasTime: (record) => storedAtMs(hub, record) < startMs,
+  };
 }

@@ -39,12 +39,11 @@ export function splitReplayFilter(filter: string): {
   return { filter: filter.slice(end + 1), from: filter.slice(FILTER_PREFIX.length, end) };
 }
 
-/** Resolves the start to an offset in every partition of the scope, not before `floorMs`. Rejects if a log cannot be read. */
+/** Resolves the start to an offset in every partition of the scope. Rejects if a log cannot be read. */
 export async function replayOffsets(
   hub: Hub,
   requested: ReplayStart,
   scope: Scope,
-  floorMs?: number,
 ): Promise<Map<Partition, number>> {
   const start = asUnixSeconds(requested, scope, hub.clock.now()) ?? requested;
   if (start.timeMs !== undefined && start.isLocal) {
@@ -54,11 +53,7 @@ export async function replayOffsets(
   // The scope can widen during the lookups.
   for (let due = scope.partitions; due.length > 0; due = scope.partitions.filter((log) => !offsets.has(log)))
     await mapConcurrently(due, CONCURRENT_LOOKUPS_MAX, async (partition) => {
-      const floor = floorMs === undefined ? 0 : await resolveStartOffset(partition, { timeMs: floorMs });
-      offsets.set(
-        partition,
-        Math.max(await resolveStartOffset(partition, start), floor, partition.logStartOffset),
-      );
+      offsets.set(partition, Math.max(await resolveStartOffset(partition, start), partition.logStartOffset));
     });
   return offsets;
 }

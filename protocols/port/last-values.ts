@@ -9,6 +9,8 @@ export interface LastValue {
   readonly partition: Partition;
   readonly offset: number;
   readonly timestampMs: number;
+  /** The record's arrival stamp; 0 if it has none. */
+  readonly stamp: number;
   /** The size of the payload, or a little more if the record has left the log. */
   readonly valueBytes: number;
 }

@@ -158,6 +158,8 @@ export interface AccessRuleView extends AccessRule {
   readonly id: string;
   /** Entries from the configuration file cannot be changed at run time. */
   readonly source: 'file' | 'runtime';
+  /** When a run-time rule was stored; 0 if that is unknown. */
+  readonly addedAtMs?: number;
 }
 
 export interface AccessDecision {

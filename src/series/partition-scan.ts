@@ -7,10 +7,12 @@ import type { Partition, SpanProgress } from '../../protocols/port/index.ts';
 import { type Block, isOutside, type Offsets, subtract } from './block.ts';
 import { decodeRecords } from './decode.ts';
 import type { Extract } from './extracts/store.ts';
+import { findPredecessorEnd } from './predecessor-end.ts';
 import type { RunningQuery } from './running-query.ts';
 import type { ScanJob, ScanReply } from './scan-job.ts';
 
 const READ_BYTES = 1024 * 1024;
+const PROBE_BYTES = 4096;
 /** Fewer offsets are scanned sooner than the segments are listed. */
 const SEGMENT_LOOKUP_OFFSETS_MIN = 10_000;
 /** A query that scans less of the log causes no extracts to be built. */
@@ -36,6 +38,8 @@ export class PartitionScan {
   readonly #decodedKey: string;
   /** Every record below this offset is older than the range. */
   #start = 0;
+  /** The records below this offset arrived before the removal of the caller's predecessor. No block in use spans it. */
+  #predecessorEnd = 0;
   /** A thread that reads the file itself cannot leave out aborted transactions. */
   #hasAborts = false;
   /** The valid extracts that this query can use, in offset order. */
@@ -53,6 +57,19 @@ export class PartitionScan {
 
   /** Adds the cached buckets to the result, and returns what is left to scan. @throws ScanError */
   async plan(): Promise<Piece[]> {
+    const pieces = await this.#plan();
+    const end = this.#predecessorEnd;
+    return pieces.flatMap((piece) =>
+      spans(piece, end)
+        ? [
+            { ...piece, end },
+            { ...piece, start: end },
+          ]
+        : piece,
+    );
+  }
+
+  async #plan(): Promise<Piece[]> {
     const { partition } = this;
     const { recordRange: range, engine } = this.#query;
     const { lastStableOffset: end, hasKnownEnd } = partition;
@@ -61,8 +78,19 @@ export class PartitionScan {
     if (first === undefined || first.offset >= end) return [];
     this.#start = first.offset;
     const offsets = { start: first.offset, end };
+    const { predecessor, options } = this.#query;
+    if (predecessor !== undefined) {
+      const read = (offset: number) =>
+        options.read(partition, { offset, upTo: 'lastStable', maxBytes: PROBE_BYTES });
+      const found = await findPredecessorEnd({ hub: engine.hub, predecessor, read }, offsets).catch(
+        toScanError,
+      );
+      // A cached block may begin below the start, but those of its records lie outside the range.
+      if (found > offsets.start) this.#predecessorEnd = found;
+    }
+    const cached = [...this.#find(this.#sharedKey, offsets), ...this.#find(this.#decodedKey, offsets)];
     const blocks = disjoint(
-      [...this.#find(this.#sharedKey, offsets), ...this.#find(this.#decodedKey, offsets)],
+      cached.filter((block) => !spans(block, this.#predecessorEnd)),
       end,
     );
     const skipped = this.#find(this.#timesKey, offsets).filter((times) => isOutside(times, range));
@@ -227,8 +255,8 @@ export class PartitionScan {
   /** Adds a block to the result. If the range ends within one of its buckets, returns the piece to scan instead. */
   async #use(block: Block): Promise<Piece[]> {
     const query = this.#query;
-    if (isOutside(block, query.recordRange) || (await query.add(block.buckets!, this.partition.topic)))
-      return [];
+    if (isOutside(block, query.recordRange)) return [];
+    if (await query.add(block.buckets!, this.partition.topic, block.start < this.#predecessorEnd)) return [];
     return [{ start: Math.max(block.start, this.#start), end: block.end, isClipped: true }];
   }
 
@@ -255,6 +283,10 @@ export class PartitionScan {
       this.#logVersion !== undefined && this.#logVersion === this.#query.engine.logVersionOf(this.partition)
     );
   }
+}
+
+function spans({ start, end }: Offsets, offset: number): boolean {
+  return start < offset && offset < end;
 }
 
 /** Selects blocks that do not overlap and that end at or below `end`. */

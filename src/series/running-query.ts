@@ -1,7 +1,8 @@
 // The state of one query, which the scans of its partitions share.
 
 import { createHash } from 'node:crypto';
-import { resourceOwner } from '../../protocols/access/owners.ts';
+import { ownerOf, resourceOwner } from '../../protocols/access/owners.ts';
+import { type Predecessor, predecessorOf } from '../../protocols/mapping/own-history.ts';
 import { intersects } from '../../protocols/mapping/pattern.ts';
 import { filterPattern } from '../../protocols/mapping/reach.ts';
 import type {
@@ -58,6 +59,8 @@ export class RunningQuery {
   readonly rules: readonly ReadingsRule[];
   /** The timestamps of the records that can hold readings within the range. */
   readonly recordRange: TimeRange;
+  /** Set if the selection can include the topics of an earlier device of the caller's name. */
+  readonly predecessor: Predecessor | undefined;
   hasFailed = false;
   readonly #readableGuids = new Map<number, string | undefined>();
   readonly #decoders = new Map<string, Promise<ValueDecoder>>();
@@ -72,8 +75,10 @@ export class RunningQuery {
     this.owner = resourceOwner(access, principal);
     this.startMs = clock.monotonic();
     const patterns = selection.filters.map((filter) => filterPattern(filter));
-    const applies = ({ match }: ReadingsRule) =>
-      patterns.some((each) => intersects(each, filterPattern(match)));
+    const overlaps = (filter: string) => patterns.some((each) => intersects(each, filterPattern(filter)));
+    const applies = ({ match }: ReadingsRule) => overlaps(match);
+    const predecessor = predecessorOf(engine.hub, ownerOf(access, principal));
+    this.predecessor = predecessor?.filters.some(overlaps) ? predecessor : undefined;
     this.rules = options.rules.filter(applies);
     this.recordRange = widen(
       options.range,
@@ -119,8 +124,11 @@ export class RunningQuery {
     return false;
   }
 
-  /** See {@link SeriesResult.add}. Access rules and patterns can be slow, so it takes turns between series. */
-  async add(buckets: PackedBuckets, kafkaTopic: string): Promise<boolean> {
+  /**
+   * See {@link SeriesResult.add}. Access rules and patterns can be slow, so it takes turns between series.
+   * @param isBeforeRemoval whether the records arrived before the {@link predecessor} was removed
+   */
+  async add(buckets: PackedBuckets, kafkaTopic: string, isBeforeRemoval: boolean): Promise<boolean> {
     const visible: boolean[] = [];
     for (const { topic, field } of buckets.columns) {
       const turn = this.waitForTurn();
@@ -130,6 +138,7 @@ export class RunningQuery {
       }
       visible.push(
         this.mayRead(topic, kafkaTopic) &&
+          !(isBeforeRemoval && this.predecessor?.hasTopic(topic)) &&
           (this.options.accepts?.(topic, omissionOf(field) ? ALL_FIELDS : field) ?? true),
       );
     }

@@ -4,13 +4,14 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 
 import { inProcessPrincipal } from '../../protocols/access/principals.ts';
 import type { ScramMechanism } from '../../protocols/port/index.ts';
 import type { Broker } from '../../src/lifecycle/running-broker.ts';
+import { produceBatch, request } from '../commands/site.ts';
 import { startCluster } from '../helpers/cluster.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { type Connected, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { startSecureHub, TEST_ACTOR } from '../helpers/secure-hub.ts';
 import { captureCommand } from '../src/cli/run-command.ts';
 import { accepted, beginScram, ORIGIN } from '../src/security/users/fixture.ts';
-import { Fleet, POLL, tomlOf } from './added-fleet.ts';
+import { Fleet, POLL, startFleet, tomlOf } from './added-fleet.ts';
 
 const TOML = `${tomlOf()}\n[[access]]\nuser = "sold"\nallow = ["read"]\nmqtt = "weather/#"\n`;
 const payloadsOf = ({ received }: Connected) =>
@@ -271,6 +272,67 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
       await expectOwnOnly();
     });
 
+    test('has the messages that arrived after the removal, whatever their timestamps', async () => {
+      const nowMs = Date.now();
+      const produce = async (target: string, value: number, minutes: number, headers = []) => {
+        const record = {
+          key: `commands/${target}`,
+          value: `${value}`,
+          timestampMs: nowMs + minutes * 60_000,
+          headers,
+        };
+        expect((await post('topics/commands/records', record)).error).toBeUndefined();
+        await fleet.awaitReadable('commands');
+      };
+      const retain = [{ name: 'mqtt.retain', value: '1' }];
+      await change('add', 'dated');
+      await produce('@all/level', 1, 0);
+      for (let count = 0; count < 9; count++) await produce('dated/level', 2, 0);
+      await produce('dated/level', 3, 30);
+      await produce('dated/ahead', 4, 30, retain);
+      await change('remove', 'dated');
+      await produce('dated/level', 5, -30);
+      await produce('dated/behind', 6, -30, retain);
+      await change('unblock', 'dated');
+      expect((await change('add', 'dated')).leftovers).toMatchObject({ retained: 1, lastValues: 1 });
+      await change('add', 'dated', { leftovers: 'delete' });
+
+      await expectReads('dated', 'commands/dated/#', ['6']);
+      for (const prefix of ['$last/', '$replay/earliest/']) {
+        await expectReads('dated', `${prefix}commands/dated/#`, ['5', '6']);
+        await expectReads('dated', `${prefix}commands/+/level`, ['1', '5']);
+      }
+      for (const broker of brokers()) {
+        const { port } = broker.listeners().find(({ name }) => name === 'api')!;
+        const get = async (user: string, path: string, query: object) => {
+          const headers = { authorization: `Basic ${btoa(`${user}:secret`)}` };
+          return (
+            await fetch(`http://127.0.0.1:${port}/${path}?${new URLSearchParams(query)}`, { headers })
+          ).json();
+        };
+        const countsOf = async (user: string) => {
+          const range = { from: nowMs - 3_600_000, to: nowMs + 3_600_000, step: '1m' };
+          const { series } = await get(user, 'api/v1/series', { filter: 'commands/+/level', ...range });
+          const query = 'count_over_time(mqtt_value{topic=~"commands/[^/]+/level"}[2h])';
+          const { data } = await get(user, 'prometheus/api/v1/query', { query, time: range.to / 1000 });
+          const counts = series.map(({ points }) => points.reduce((sum, { count }) => sum + count, 0));
+          expect(data.result.map(({ value }) => Number(value[1]))).toEqual(counts);
+          return counts;
+        };
+        // Each query finds the buckets that the other user's query has cached.
+        for (const user of ['dated', 'admin', 'dated'])
+          expect(await countsOf(user), user).toEqual([1, user === 'admin' ? 11 : 1]);
+      }
+    });
+
+    test('keeps the rules that were added after the removal', async () => {
+      await leaveTraces('prepared');
+      await polylog('access allow prepared read --mqtt commands/@west/#');
+      expect((await change('add', 'prepared')).leftovers).toMatchObject({ rules: 1 });
+      await change('add', 'prepared', { leftovers: 'delete' });
+      expect(rulesOf('prepared')).toEqual(['allow commands/@west/#', 'deny commands/@south/#']);
+    });
+
     test.each([
       ['kept', () => change('add', 'kept', { leftovers: 'keep' })],
       [
@@ -332,3 +394,41 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
     });
   });
 });
+
+test.each([
+  ['delete', ['later']],
+  ['keep', ['by Kafka', 'by MQTT', 'later']],
+])(
+  'a command that was delayed before the removal reaches only the same device (%s)',
+  async (leftovers, expected) => {
+    const kafka =
+      '[[listener]]\nname = "backend"\nprotocol = "kafka"\nbind = "127.0.0.1:0"\nauth = ["plain"]';
+    const fleet = await startFleet(undefined, kafka);
+    const delay = async (payload: string, seconds: number) => {
+      const topic = `$delayed/${seconds}/commands/sold/door`;
+      await publish(await fleet.logIn('backend', { clientId: '', clean: true }), topic, { payload });
+    };
+    const change = (action: string, options = {}) =>
+      request(fleet, 'POST', `device-logins:${action}`, { devices: [{ name: 'sold' }], ...options });
+    await fleet.add('sold');
+    await delay('by MQTT', 600);
+    const headers = { 'polylog.delay.topic': 'commands', 'polylog.delay.due': `${Date.now() + 600_000}` };
+    await produceBatch(
+      fleet,
+      [{ key: 'commands/sold/door', value: 'by Kafka', headers }],
+      '__mqtt_delayed',
+      'admin',
+    );
+    for (const action of ['remove', 'unblock']) await change(action);
+    await change('add', { devices: [{ name: 'sold', password: 'secret' }], leftovers });
+    await delay('later', 610);
+
+    fleet.clock.skip(620_000);
+    await expect
+      .poll(() => fleet.get('delayed'), POLL)
+      .toMatchObject({ pending: 0, delivered: expected.length, dropped: 3 - expected.length });
+    const device = await fleet.logIn('sold', { clean: true });
+    await subscribe(device, { topic: '$replay/earliest/commands/sold/#', qos: 0 });
+    await expect.poll(() => [...new Set(payloadsOf(device))].sort(), POLL).toEqual(expected);
+  },
+);

@@ -1,6 +1,7 @@
 // Finds and deletes the messages that a removed device has left on its topics.
 import { inProcessPrincipal } from '../../access/principals.ts';
 import { deviceTopicsOf } from '../../mapping/device-topics.ts';
+import { storedAtMs } from '../../mapping/own-history.ts';
 import type { AppendRejected, LeftoverMessages } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import { createRetainedAdmin } from './retained.ts';
@@ -16,7 +17,7 @@ export async function countLeftovers(
   for (const filter of deviceTopicsOf(hub.settings).ownFilters(name)) {
     await lastValues.refresh(filter);
     for (const value of await lastValues.find({ filter, principal, limit: Number.POSITIVE_INFINITY }))
-      if (value.valueBytes > 0 && value.timestampMs <= removedAtMs) topics.add(value.topic);
+      if (value.valueBytes > 0 && storedAtMs(hub, value) <= removedAtMs) topics.add(value.topic);
   }
   return { retained: (await retainedUntil(context, name, removedAtMs)).length, lastValues: topics.size };
 }
@@ -40,6 +41,6 @@ async function retainedUntil(context: Context, name: string, timeMs: number): Pr
   }
   return [...topics].filter((topic) => {
     const entry = retained.find(topic)?.entry;
-    return entry !== undefined && entry.timestampMs <= timeMs;
+    return entry !== undefined && storedAtMs(hub, entry) <= timeMs;
   });
 }

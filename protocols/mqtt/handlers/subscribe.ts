@@ -2,7 +2,6 @@
 // readable after this packet is handled.
 
 import { mappingOf } from '../../mapping/hub-mapping.ts';
-import { replayFloorMs } from '../../mapping/own-history.ts';
 import type { Scope } from '../../mapping/scopes.ts';
 import {
   isShared,
@@ -310,10 +309,11 @@ function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undef
   }
   if (starts.size === 0 && groupWrites.length === 0 && queueJoins.size === 0) return undefined;
   const offsetLookups = [...starts].map(async ([from, start]) => {
-    const replayed = requests.filter((request) => request.from === from);
-    const scope = scopeOf(client.context, replayed);
-    const floorMs = replayFloorMs(hub, client.session.principal, replayed);
-    const offsets = await replayOffsets(hub, start, scope, floorMs).catch((error: unknown) => {
+    const scope = scopeOf(
+      client.context,
+      requests.filter((request) => request.from === from),
+    );
+    const offsets = await replayOffsets(hub, start, scope).catch((error: unknown) => {
       hub.log.error('mqtt-replay-failed', { clientId: client.session.clientId, error });
       return undefined;
     });

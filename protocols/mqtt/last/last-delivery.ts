@@ -1,7 +1,7 @@
 // Sends the last values of one `$last/` subscription, a page at a time and under the client's flow control. It sends the
 // values below the subscription's start offsets, while live messages wait in the log, so there is no gap and no repeat.
 import { delay } from '../../../storage/base/timeout.ts';
-import { predecessorsValues } from '../../mapping/own-history.ts';
+import { predecessorOf } from '../../mapping/own-history.ts';
 import type { Hub, LastValue, RecordCursor, RecordRange } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
@@ -95,9 +95,9 @@ export class LastDelivery {
     while (!isEnded() && !(await opened.reach()) && (await this.#waitForPartition(session)));
     const allows = (topic: string, kafkaTopic: string) =>
       this.#hasRetained?.(topic) !== false && session.mayRead(topic, kafkaTopic);
-    const hides = predecessorsValues(this.#context.hub, session.principal);
+    const predecessor = predecessorOf(this.#context.hub, session.owner);
     for (let isLastPage = false; !isLastPage; ) {
-      const search = { filter, after: this.#after, limit: PAGE_VALUES, cut: opened.cut, allows, hides };
+      const search = { filter, after: this.#after, limit: PAGE_VALUES, cut: opened.cut, allows, predecessor };
       const page = await lastValues.search(search, session.owner, isEnded);
       await this.#sendPage(page.filter(isDue), delivery, isEnded);
       if (isEnded()) return false;

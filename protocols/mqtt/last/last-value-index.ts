@@ -8,6 +8,7 @@
 
 import { ATTRIBUTE, nameIs } from '../../mapping/attribute-names.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
+import type { Predecessor } from '../../mapping/own-history.ts';
 import { RecordTopic } from '../../mapping/record-topic.ts';
 import type { LastValue, Partition, RecordCursor } from '../../port/index.ts';
 import { type Cut, Cuts, type RowState } from './cuts.ts';
@@ -45,7 +46,8 @@ export interface Search {
   /** Leaves out the records from its end offsets on. */
   readonly cut?: Cut | undefined;
   allows(topic: string, kafkaTopic: string): boolean;
-  readonly hides?: ((value: LastValue) => boolean) | undefined;
+  /** Its values are left out. */
+  readonly predecessor?: Predecessor | undefined;
 }
 
 export class LastValueIndex {
@@ -136,7 +138,7 @@ export class LastValueIndex {
   }
 
   /** Gives a row to a retained message whose record left the log before it was indexed. */
-  addRetained({ topic, partition, ...state }: LastValue & RowState): void {
+  addRetained({ topic, partition, ...state }: LastValue): void {
     const source = this.sources.get(partition);
     if (source === undefined) return;
     const name = Buffer.from(topic);
@@ -220,7 +222,8 @@ export class LastValueIndex {
     let value = this.#newest(topic, rows, search, 'all');
     if (value !== undefined && hasLeftLog(value) && !this.#options.retained.isCopyOf(value))
       value = this.#newest(topic, rows, search, 'in-log');
-    return value !== undefined && value.valueBytes >= 0 && !search.hides?.(value) ? value : undefined;
+    if (value === undefined || value.valueBytes < 0) return undefined;
+    return search.predecessor?.hasTopic(topic) && search.predecessor.hasTime(value) ? undefined : value;
   }
 
   /** Offsets order the records of one partition, and arrival stamps those of different ones. */
@@ -240,8 +243,8 @@ export class LastValueIndex {
       if (state === undefined || (newestState !== undefined && this.#isOlder(state, newestState))) continue;
       if (among === 'in-log' && state.offset < source.partition.logStartOffset) continue;
       newestState = state;
-      const { offset, timestampMs, valueBytes } = state;
-      newest = { topic, partition: source.partition, offset, timestampMs, valueBytes };
+      const { offset, timestampMs, stamp, valueBytes } = state;
+      newest = { topic, partition: source.partition, offset, timestampMs, stamp, valueBytes };
     }
     return newest;
   }

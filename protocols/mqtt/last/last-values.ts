@@ -5,7 +5,7 @@ import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { type Owner, ownerOf } from '../../access/owners.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
-import { predecessorsValues } from '../../mapping/own-history.ts';
+import { predecessorOf } from '../../mapping/own-history.ts';
 import type { Scope } from '../../mapping/scopes.ts';
 import type {
   Hub,
@@ -178,12 +178,9 @@ export class LastValues implements MqttLastValues {
     const allows = (topic: string, kafkaTopic: string) =>
       (text === undefined || topic.toLowerCase().includes(text)) &&
       (!access.enforced || access.allowsMqtt(principal, 'read', topic, kafkaTopic));
-    const hides = predecessorsValues(this.#options.hub, principal);
-    return this.search(
-      { ...query, after: query.after, allows, hides },
-      ownerOf(access, principal),
-      isCancelled,
-    );
+    const owner = ownerOf(access, principal);
+    const predecessor = predecessorOf(this.#options.hub, owner);
+    return this.search({ ...query, after: query.after, allows, predecessor }, owner, isCancelled);
   }
 
   async search(search: Search, owner: Owner, isCancelled?: () => boolean): Promise<LastValue[]> {

@@ -24,5 +24,5 @@ export interface RetainedValues {
   /** Returns undefined unless the record's copy is retained. */
   read(record: RecordPosition): Promise<RetainedValue | 'unavailable' | undefined>;
   /** The messages whose records precede the start of their log. `valueBytes` is an upper bound. */
-  withoutRecords(): AsyncGenerator<LastValue & { readonly stamp: number }>;
+  withoutRecords(): AsyncGenerator<LastValue>;
 }

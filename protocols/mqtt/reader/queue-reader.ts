@@ -7,6 +7,7 @@ import { mayRun, nextSlice, yieldIfDue } from '../../../storage/base/scheduler.t
 import type { Semaphore } from '../../../storage/base/semaphore.ts';
 import { recordCutoffMs } from '../../../storage/base/wall-time.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
+import { type Predecessor, predecessorOf } from '../../mapping/own-history.ts';
 import type { CandidateSelection, Hub, ReadResult } from '../../port/index.ts';
 import { StampHeap } from '../order/stamp-heap.ts';
 import { arrivalMs } from '../records/arrival-time.ts';
@@ -92,6 +93,7 @@ export class QueueReader {
   readonly #consumer: QueueConsumer;
   readonly #options: QueueReaderOptions;
   readonly #matcher: Matcher;
+  readonly #predecessor: Predecessor | undefined;
   readonly #cursors = new Map<LogSource, QueueCursor>();
   /** All cursors except those of unreadable partitions. */
   readonly #merged = new StampHeap<QueueCursor>();
@@ -114,6 +116,7 @@ export class QueueReader {
     this.#consumer = consumer;
     this.#options = options;
     this.#matcher = new Matcher(subscriber, options);
+    this.#predecessor = predecessorOf(options.hub, subscriber.owner);
     this.#ranges = new OpenRanges(options.readers, options.keptRanges, options.hub.clock);
   }
 
@@ -496,6 +499,12 @@ export class QueueReader {
   #present(cursor: QueueCursor, record: DecodedRecord, topic: string, delivery: Delivery<unknown>): Offer {
     const { source, offset } = cursor;
     const { message } = record;
+    const predecessor = this.#predecessor;
+    if (
+      predecessor?.hasTime({ stamp: record.stamp, timestampMs: message.receivedAtMs }) &&
+      predecessor.hasTopic(topic)
+    )
+      return 'unrelated';
     this.#steps += ((message.payloadEnd - message.payloadStart) / STEP_BYTES) | 0;
     const wait = this.#wait;
     wait.wasOffline = offset < cursor.offlineEnd;

@@ -56,7 +56,7 @@ export class RetainedStandIns implements RetainedValues {
     );
   }
 
-  async *withoutRecords(): AsyncGenerator<LastValue & { readonly stamp: number }> {
+  async *withoutRecords(): AsyncGenerator<LastValue> {
     const retained = this.#retained;
     const walk = retained.walk('#', true);
     for (let yieldAtStep = STEPS_PER_CHECK; !walk.ended; ) {

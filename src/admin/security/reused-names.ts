@@ -39,8 +39,9 @@ export async function addWithLeftovers(
   if (reused.length === 0) return outcomes;
 
   const ruleIds = new Map(reused.map(({ name }) => [name, [] as string[]]));
-  for (const { user, effect, source, id } of hub.rules.list())
-    if (effect === 'allow' && source === 'runtime') ruleIds.get(user)?.push(id);
+  for (const { user, effect, source, id, addedAtMs = 0 } of hub.rules.list())
+    if (effect === 'allow' && source === 'runtime' && addedAtMs <= (logins.formerRemovalMs(user) ?? 0))
+      ruleIds.get(user)?.push(id);
 
   const isFree = await mapConcurrently(reused, NAMES_PENDING_MAX, async ({ name }) => {
     const removedAtMs = logins.formerRemovalMs(name) ?? 0;

@@ -195,6 +195,6 @@ function withCreation(hub: Hub, subject: Principal, topic: string, write: Access
   };
 }
 
-function ruleItem(rule: AccessRuleView): RuleItem {
+function ruleItem({ addedAtMs: _addedAtMs, ...rule }: AccessRuleView): RuleItem {
   return { ...rule, operations: [...rule.operations] };
 }

@@ -1,5 +1,11 @@
 // The rules of the configuration file, and the run-time rules in the MetaStore.
-import type { AccessRule, AccessRuleView, Principal, SecurityError } from '../../../protocols/port/index.ts';
+import type {
+  AccessRule,
+  AccessRuleView,
+  Clock,
+  Principal,
+  SecurityError,
+} from '../../../protocols/port/index.ts';
 import { describeRule, RULES_MAX, ruleProblem, ruleView } from '../../config/definitions/access-rule.ts';
 import { StoredMap } from '../../hub/stored-map.ts';
 import type { Audit } from '../audit.ts';
@@ -8,17 +14,19 @@ import { RULES_PREFIX, type SecurityContext } from '../service.ts';
 export class RuleStore {
   readonly #stored: StoredMap<AccessRuleView>;
   readonly #audit: Audit;
+  readonly #clock: Clock;
   #declared = new Map<string, AccessRuleView>();
 
-  private constructor(stored: StoredMap<AccessRuleView>, audit: Audit) {
+  private constructor(stored: StoredMap<AccessRuleView>, audit: Audit, clock: Clock) {
     this.#stored = stored;
     this.#audit = audit;
+    this.#clock = clock;
   }
 
   /** @throws StorageError if a stored rule is malformed */
-  static async open({ metaStore, audit }: SecurityContext): Promise<RuleStore> {
+  static async open({ metaStore, audit, clock }: SecurityContext): Promise<RuleStore> {
     const options = { metaStore, prefix: RULES_PREFIX, entriesMax: RULES_MAX, parse: parseStoredRule };
-    return new RuleStore(await StoredMap.open(options), audit);
+    return new RuleStore(await StoredMap.open(options), audit, clock);
   }
 
   /** Replaces the rules of the configuration file. */
@@ -35,7 +43,11 @@ export class RuleStore {
     return [...this.#declared.values(), ...this.#stored.entries.values()];
   }
 
-  async add(actor: Principal, rules: readonly AccessRule[]): Promise<AccessRuleView[] | SecurityError> {
+  /** A rule that narrows a stored one keeps that one's `addedAtMs`. */
+  async add(
+    actor: Principal,
+    rules: readonly (AccessRule & Pick<AccessRuleView, 'addedAtMs'>)[],
+  ): Promise<AccessRuleView[] | SecurityError> {
     for (const [index, rule] of rules.entries()) {
       const problem = ruleProblem(rule);
       if (problem === undefined) continue;
@@ -46,8 +58,9 @@ export class RuleStore {
         field: `rules.${index}.${problem.field}`,
       };
     }
+    const nowMs = Math.floor(this.#clock.now());
     const views = rules
-      .map((rule) => ruleView(rule, 'runtime'))
+      .map((rule): AccessRuleView => ({ ...ruleView(rule, 'runtime'), addedAtMs: rule.addedAtMs ?? nowMs }))
       .map((view) => this.#declared.get(view.id) ?? view);
     const error = await this.#change(actor, 'rule-added', () =>
       views.filter(({ id, source }) => source === 'runtime' && !this.#stored.entries.has(id)),
@@ -101,5 +114,5 @@ function parseStoredRule(stored: unknown): AccessRuleView {
   const view = ruleView(rule, 'runtime');
   // The id is a digest of all fields, so it also detects a rule with fields that this version would ignore.
   if (view.id !== rule.id || ruleProblem(view) !== undefined) throw new TypeError('Malformed access rule');
-  return view;
+  return { ...view, addedAtMs: rule.addedAtMs ?? 0 };
 }

@@ -366,7 +366,9 @@ describe('the import', () => {
     expect((await imported(...login(`--ca ${caFile} --user root`))).omitted[0]).toMatch(/^Passwords.*"app"/);
     const copy = await startSecureHub(config, { directory });
     onTestFinished(() => copy.stop());
-    expect(new Set(copy.hub.rules.list())).toEqual(new Set(rules));
+    expect(new Set(copy.hub.rules.list())).toEqual(
+      new Set(rules.map((rule) => ({ ...rule, addedAtMs: expect.any(Number) }))),
+    );
   });
 });
 
