@@ -7,6 +7,7 @@ import { STAMPS_PER_MS } from './base/wall-time.ts';
 import { ClockKeeper } from './clock/clock-keeper.ts';
 import { GuardedClock } from './clock/guarded-clock.ts';
 import type { CompactionFailure } from './compaction/compaction.ts';
+import type { Eraser } from './compaction/erasure.ts';
 import type { Compression } from './compression/compression.ts';
 import { toStorageError } from './errors.ts';
 import { type NodeIdentity, writeIdentity } from './files/data-directory.ts';
@@ -151,6 +152,10 @@ export class LogStore {
 
   get counters(): Readonly<StoreCounters> {
     return this.#store.counters;
+  }
+
+  get eraser(): Eraser {
+    return this.#maintenance.eraser;
   }
 
   get scrubStatus(): ScrubStatus {

@@ -28,6 +28,8 @@ export interface StoreCounters {
   compactions: number;
   compactedRecords: number;
   compactedBytes: number;
+  /** Records removed by erasures. */
+  erasedRecords: number;
   /** Bytes appended to compacted logs. */
   dirtiedBytes: number;
   /** Attempts to compress a segment, by outcome. */
@@ -68,6 +70,7 @@ export function newCounters(): StoreCounters {
     compactions: 0,
     compactedRecords: 0,
     compactedBytes: 0,
+    erasedRecords: 0,
     dirtiedBytes: 0,
     compressions: { compressed: 0, unsuitable: 0, 'no-space': 0, failed: 0 },
     merges: { merged: 0, failed: 0 },

@@ -3,6 +3,7 @@ import type { Shortage } from './backlog-guard.ts';
 import { CoalescedWork } from './base/coalesced-work.ts';
 import type { Timer } from './base/environment.ts';
 import { Compaction, type CompactionFailure, type CompactionOptions } from './compaction/compaction.ts';
+import { Eraser } from './compaction/erasure.ts';
 import { Compression } from './compression/compression.ts';
 import {
   COMPACTION_LAG_CHECKS,
@@ -28,6 +29,7 @@ export interface MaintenanceSettings extends CompactionOptions, ScrubOptions {
 
 export class StoreMaintenance {
   readonly compression: Compression;
+  readonly eraser: Eraser;
   readonly #store: StoreContext;
   readonly #logs: () => PartitionLog[];
   readonly #maintenance: Maintenance<PartitionLog>;
@@ -59,6 +61,7 @@ export class StoreMaintenance {
     store.logDirs.onLimitChanged = () => this.#maintenance.request();
     this.#compaction = new Compaction(store, settings, (...job) => compression.compressNow(...job));
     this.#merging = new Merging(store, settings.bytesPerSecond, (...job) => compression.compressNow(...job));
+    this.eraser = new Eraser(store, settings.bytesPerSecond, (...job) => compression.compressNow(...job));
     const damageExpiry = new DamageExpiry(store, directory, settings.bytesPerSecond, logs);
     const descriptors = new DescriptorSweep(store.files, store.clock);
     this.#maintenance = new Maintenance({

@@ -18,6 +18,16 @@ import { BatchCompactor } from './batch-compactor.ts';
 
 const NO_TIMESTAMP_MS = -1;
 
+/** A copy that stays larger than its compressed original would never return the reserve, so it must leave it free. */
+export function spaceForCopy(
+  { disk, partition }: LogContext,
+  segment: Segment,
+  copyBytes = segment.byteSize,
+): number {
+  const expands = copyBytes > (segment.compressed?.fileBytes ?? copyBytes) && !partition.isCompressing;
+  return expands ? copyBytes + disk.reserveBytes : copyBytes;
+}
+
 export class CompactedFile {
   readonly path: string;
   readonly #context: StoreContext;

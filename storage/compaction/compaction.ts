@@ -38,8 +38,8 @@ export interface CompactionOptions {
   readonly keepsUpWithAppends: boolean;
 }
 
-/** Compresses a segment that compaction has written. Never rejects. */
-type Recompress = (log: PartitionLog, segment: Segment, stopped: () => boolean) => Promise<void>;
+/** Compresses a segment that has been rewritten. Never rejects. */
+export type Recompress = (log: PartitionLog, segment: Segment, stopped: () => boolean) => Promise<void>;
 
 export interface CompactionFailure {
   readonly topic: string;

@@ -14,7 +14,7 @@ import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { Throttle } from '../throttle.ts';
 import { ClosedSegmentScan } from './closed-segment-scan.ts';
-import { CompactedFile } from './compacted-file.ts';
+import { CompactedFile, spaceForCopy } from './compacted-file.ts';
 import type { KeyOffsetMap } from './key-offset-map.ts';
 import { lastAppendedAtMs, replaceSegments } from './segment-swap.ts';
 
@@ -200,7 +200,7 @@ export class CompactionPass {
         const fits = file.byteSize + segment.byteSize <= segmentBytes;
         const isSameEpoch = segment.lastEpoch === first.leaderEpoch;
         const canMerge = fits && isSameEpoch && segment.damage === undefined;
-        if (group.length > 0 && !(canMerge && (await log.disk.hasSpaceToRewrite(this.#spaceFor(segment)))))
+        if (group.length > 0 && !(canMerge && (await log.disk.hasSpaceToRewrite(spaceForCopy(log, segment)))))
           break;
         const { records, batches } = await this.#compactSegment(segment, file);
         changes.records += records;
@@ -228,11 +228,11 @@ export class CompactionPass {
   /** If a full copy of the segment would not fit on the disk, a dry run finds the size of its surviving records. */
   async #shouldRewrite(segment: Segment): Promise<boolean> {
     const { log, throttle } = this.#options;
-    if (await log.disk.hasSpaceToRewrite(this.#spaceFor(segment))) return true;
+    if (await log.disk.hasSpaceToRewrite(spaceForCopy(log, segment))) return true;
     const dryRun = new CompactedFile(this.#context, throttle, log, segment);
     const { records, batches } = await this.#compactSegment(segment, dryRun).finally(() => dryRun.release());
     if (records + batches === 0) return false;
-    const neededBytes = this.#spaceFor(segment, dryRun.byteSize);
+    const neededBytes = spaceForCopy(log, segment, dryRun.byteSize);
     if (await log.disk.hasSpaceToRewrite(neededBytes)) return true;
     this.#shortage ??= new NoSpaceForCopy(
       `compacting ${log.directory}`,
@@ -240,13 +240,6 @@ export class CompactionPass {
       log.disk.rewriteFloorBytes,
     );
     return false;
-  }
-
-  /** A copy that stays larger than its compressed original would never return the reserve, so it must leave it free. */
-  #spaceFor(segment: Segment, copyBytes = segment.byteSize): number {
-    const { disk, partition } = this.#options.log;
-    const expands = copyBytes > (segment.compressed?.fileBytes ?? copyBytes) && !partition.isCompressing;
-    return expands ? copyBytes + disk.reserveBytes : copyBytes;
   }
 
   get #mayPurge(): boolean {

@@ -62,6 +62,8 @@ export class Journal {
   #spareFile: JournalFile | undefined;
   /** Whether the next checkpoint recycles the active file. */
   #isRecyclingDue = false;
+  /** Overrides `#isRecyclingDue`. */
+  #isPurgeDue = false;
   /** Acknowledged bytes that could not be written to their segments. They count against the journal's size. */
   readonly #retainedPatches = new Set<SegmentPatch>();
   /** The runs in `set-aside/journal/`, by topic id. */
@@ -211,6 +213,12 @@ export class Journal {
       throw new StorageError('io', `the journal still has entries of ${topicId}-${partition}`);
   }
 
+  /** Removes the present files, including a recycled one with old contents. @throws StorageError io, disk-full */
+  async purge(): Promise<void> {
+    this.#isPurgeDue = true;
+    if (!this.#isClosed) await this.#checkpoints.run();
+  }
+
   /** Frees a deleted topic's entries, those in the journal's files in the background. */
   async discardTopic(topicId: string): Promise<void> {
     for (const patch of this.#retainedPatches) {
@@ -306,8 +314,10 @@ export class Journal {
 
   /** Flushes all journaled bytes in their segments and removes the existing files. Commits continue in a new file. */
   async #checkpoint(): Promise<void> {
-    const recycled = this.#isRecyclingDue && !this.#isClosed ? this.#activeFile : undefined;
+    const recycled =
+      this.#isRecyclingDue && !this.#isPurgeDue && !this.#isClosed ? this.#activeFile : undefined;
     this.#isRecyclingDue = false;
+    this.#isPurgeDue = false;
     if (recycled === undefined) this.#spareFile = undefined;
     const files = this.#files.filter((file) => file !== this.#spareFile);
     if (files.length === 0) return;

@@ -4,7 +4,7 @@ import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
 import type { LogConfig } from '../../../storage/log-config.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';
-import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
+import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
   append,
   logConfig,
@@ -76,7 +76,7 @@ export class CompactedDisk {
   async write(records: string, options: BatchOptions = {}): Promise<void> {
     const timestampMs = this.fixture.clock.now();
     const batch = records.split(' ').map((text) => recordOf(text, timestampMs));
-    await append(this.log, batch, options).flushed;
+    await append(this.log, batch, { recordCount: batch.length, ...options }).flushed;
   }
 
   async endTransaction(producerId: number, outcome: 'commit' | 'abort', producerEpoch = 0): Promise<void> {
@@ -143,4 +143,28 @@ export function recordOf(text: string, timestampMs: number): TestRecord {
 
 export function textOf({ key, value }: TestRecord): string {
   return `${key ?? ''}${value === null ? '' : `=${value}`}`;
+}
+
+/** Crashes after `steps` operations. Returns whether `work` had finished. */
+export async function crashAfter(
+  disk: CompactedDisk,
+  steps: number,
+  work = () => disk.compact(),
+): Promise<boolean> {
+  let operations = 0;
+  let stop: (() => void) | undefined;
+  const stopped = new Promise<boolean>((resolve) => {
+    stop = () => resolve(false);
+  });
+  disk.files.latencyTicks = () => {
+    if (++operations === steps) {
+      disk.files.crash('anything', seededRandom(steps));
+      stop?.();
+    }
+    return 1;
+  };
+  const finished = await Promise.race([work().then(() => true), stopped]);
+  disk.files.latencyTicks = () => 1;
+  if (finished) disk.files.crash('anything', seededRandom(steps));
+  return finished;
 }

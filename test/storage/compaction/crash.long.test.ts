@@ -4,7 +4,7 @@ import { deleteObsoleteFiles } from '../../../storage/compaction/segment-swap.ts
 import type { FileSystem } from '../../../storage/files/file-system.ts';
 import { OpenFiles } from '../../../storage/files/open-files.ts';
 import { type Fault, FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
-import { CompactedDisk } from './compaction-fixture.ts';
+import { CompactedDisk, crashAfter } from './compaction-fixture.ts';
 
 const HOUR_MS = 3_600_000;
 /** Upper bound on the file system operations of one compaction. */
@@ -147,26 +147,6 @@ function recordDirectoryChanges(disk: CompactedDisk): string[] {
     };
   }
   return changes;
-}
-
-/** Crashes after `steps` operations. Returns whether the compaction had finished. */
-async function crashAfter(disk: CompactedDisk, steps: number): Promise<boolean> {
-  let operations = 0;
-  let stop: (() => void) | undefined;
-  const stopped = new Promise<boolean>((resolve) => {
-    stop = () => resolve(false);
-  });
-  disk.files.latencyTicks = () => {
-    if (++operations === steps) {
-      disk.files.crash('anything', seededRandom(steps));
-      stop?.();
-    }
-    return 1;
-  };
-  const finished = await Promise.race([disk.compact().then(() => true), stopped]);
-  disk.files.latencyTicks = () => 1;
-  if (finished) disk.files.crash('anything', seededRandom(steps));
-  return finished;
 }
 
 describe('a compaction in which an operation fails', () => {
