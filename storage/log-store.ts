@@ -11,6 +11,7 @@ import type { Eraser } from './compaction/erasure.ts';
 import type { Compression } from './compression/compression.ts';
 import { toStorageError } from './errors.ts';
 import { type NodeIdentity, writeIdentity } from './files/data-directory.ts';
+import type { FormatFeature } from './files/format-features.ts';
 import { MetadataRevisionFile } from './files/metadata-revision.ts';
 import type { TopicDirectories } from './files/topic-directories.ts';
 import { IndexRemoval } from './indexes/removal.ts';
@@ -95,6 +96,11 @@ export class LogStore {
     this.#maintenance = new StoreMaintenance(store, directory, maintenance, () => this.#partitions.opened());
     this.compression = this.#maintenance.compression;
     if (store.fence.isActive) this.#fileWatch = new FileWatch(store, () => this.#partitions.opened());
+  }
+
+  /** Resolves once older releases refuse the data directory. */
+  requireFormat(feature: FormatFeature): Promise<void> {
+    return this.#store.features.require(feature);
   }
 
   /**

@@ -25,6 +25,8 @@ export const FEATURE_LEVELS = {
   'former-devices': 10,
   /** An older coordinator would let a connection with an empty client ID displace its device. */
   'stand-ins': 10,
+  /** An older node ignores a rule with `{device}`, keeps a removed device's customer, and refuses a view that has one. */
+  customers: 10,
 } as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;

@@ -105,7 +105,7 @@ export interface DelayedQuery {
   /** An ID. */
   readonly after: string | undefined;
   readonly limit: number;
-  matches(view: DelayedView): boolean;
+  matches(view: DelayedView, message: DelayedMessage): boolean;
   /** Called for each listed message, so that a page need not hold the payloads. */
   onPayload?(id: string, payload: Buffer | null): void;
 }

@@ -28,6 +28,8 @@ export type DeviceOutcome =
   | 'not-a-device'
   | 'removed'
   | 'has-leftovers'
+  | 'has-history'
+  | 'interrupted'
   | 'other-password'
   | 'no-password'
   | 'changing';
@@ -42,6 +44,7 @@ export interface DeviceLoginView {
   readonly addedAtMs: number | null;
   readonly oldPasswordUntilMs: number | null;
   readonly removedAtMs: number | null;
+  readonly customer?: string;
 }
 
 export interface DeviceLoginSettings {
@@ -72,8 +75,23 @@ export interface ReadmissionOptions {
   readonly oldPasswordUntilMs?: number | undefined;
 }
 
+/** The customers of marked devices. A removal ends a device's assignment. */
+export interface DeviceCustomers {
+  /** False after a restore that could not read the later assignments. `{device}` then matches nothing. */
+  readonly isConfirmed: boolean;
+  of(name: string): string | undefined;
+  /** Whether the device has been released, and not assigned since. */
+  isMoving(name: string): boolean;
+  /** Takes devices from their customers. */
+  release(actor: Principal, names: readonly string[]): DeviceOutcomes;
+  /** Does not look for history. A device that has another customer gives `interrupted`, so release it first. */
+  assign(actor: Principal, names: readonly string[], customer: string | undefined): DeviceOutcomes;
+  confirm(actor: Principal): Promise<SecurityError | undefined>;
+}
+
 /** Manages the logins of devices in batches of distinct names. Every call is safe to repeat. */
 export interface DeviceLogins {
+  readonly customers: DeviceCustomers;
   settings(): DeviceLoginSettings;
   generatePassword(): string;
   list(): DeviceLoginView[];

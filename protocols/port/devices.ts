@@ -269,7 +269,9 @@ export interface MqttDeviceAdmin {
   settle(names: readonly string[], onLimit?: (name: string, message: string) => void): Promise<boolean>;
   /** Counts the messages on a device's own topics up to the time of its removal. */
   countLeftovers(name: string, removedAtMs: number): Promise<LeftoverMessages>;
-  /** Deletes the retained ones among them. */
+  /** The topics that match a filter and have a retained message. Undefined if some are not loaded. */
+  retainedTopics(filters: readonly string[]): Promise<string[] | undefined>;
+  /** Deletes the retained ones among the leftovers. */
   deleteLeftovers(name: string, removedAtMs: number): Promise<AppendRejected | undefined>;
   /** The added or removed devices whose sessions this node cannot update, with the cause. */
   changeProblem(): string | undefined;

@@ -59,7 +59,7 @@ export interface ReadableParts {
 export interface Access {
   /** False if no listener has `auth`. Everything is then allowed, and hot paths may skip their checks. */
   readonly enforced: boolean;
-  /** Increases when rules, roles or mappings change. A cached decision is valid for one version. */
+  /** Increases when rules, roles, mappings or assignments change. A cached decision is valid for one version. */
   readonly version: number;
   /** Whether the operation is allowed on the whole resource. An overlapping `mqtt` deny rule denies reading a topic. */
   allows(principal: Principal, operation: Operation, kind: ResourceKind, name: string): boolean;

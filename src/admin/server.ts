@@ -17,6 +17,7 @@ import type { ClusterRouter } from './cluster/router.ts';
 import type { CommandWriter } from './commands/command-writer.ts';
 import { groupCommandRoutes } from './commands/group-routes.ts';
 import { commandRoutes } from './commands/routes.ts';
+import { customerRoutes } from './customers/routes.ts';
 import { dashboardRoutes } from './dashboard/routes.ts';
 import { delayedRoutes } from './delayed/routes.ts';
 import { deviceMessagesRoute } from './devices/messages-route.ts';
@@ -176,6 +177,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   authRoutes(server, target, auth);
   userRoutes(server, target);
   deviceLoginRoutes(server, target);
+  customerRoutes(server, target);
   ruleRoutes(server, target);
   quotaRoutes(server, target);
   infoRoutes(server, target, version, operations.isDemo === true);

@@ -146,13 +146,20 @@ export async function printItems<Item>(
   items: AsyncIterable<Item> | Iterable<Item>,
   headings: readonly string[],
   toCells: (item: Item) => readonly Cell[],
+  optional?: OptionalColumn<NoInfer<Item>>,
 ): Promise<void> {
   const rows: (readonly Cell[])[] = [];
+  const extras: Cell[] = [];
   for await (const item of items) {
-    if (output === 'table') rows.push(toCells(item));
-    else if (!(await io.write(`${JSON.stringify(item)}\n`))) return;
+    if (output === 'table') {
+      rows.push(toCells(item));
+      extras.push(optional?.cellOf(item) ?? null);
+    } else if (!(await io.write(`${JSON.stringify(item)}\n`))) return;
   }
-  if (output === 'table') io.out(table(headings, rows, io.columns));
+  if (output !== 'table') return;
+  if (extras.every((cell) => cell === null)) return io.out(table(headings, rows, io.columns));
+  const extended = rows.map((row, index) => [...row, extras[index]!]);
+  io.out(table([...headings, optional!.heading], extended, io.columns));
 }
 
 /** Prints a response as JSON or with `format`. */
@@ -182,3 +189,14 @@ export function formatByteCount(bytes: number): string {
   const power = bytes < 1024 ? 0 : Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log2(bytes) / 10));
   return `${(bytes / 1024 ** power).toFixed(power === 0 ? 0 : 1)} ${BYTE_UNITS[power]}`;
 }
+
+/** A last column that appears only if an item has a value for it. */
+interface OptionalColumn<Item> {
+  readonly heading: string;
+  cellOf(item: Item): Cell | undefined;
+}
+
+export const CUSTOMER_COLUMN: OptionalColumn<{ readonly customer?: string }> = {
+  heading: 'CUSTOMER',
+  cellOf: ({ customer }) => customer,
+};

@@ -22,7 +22,7 @@ export const accessSchema = z.strictObject({
     'Operations to deny, even if another rule allows them. A rule has either `allow` or `deny`.',
   ),
   mqtt: text(
-    'MQTT topic filter, which may contain `{user}` and `{client_id}`. A rule has exactly one of `mqtt`, `topic`, `group`, `transactional_id`, `cluster` and `client_id`.',
+    'MQTT topic filter, which may contain `{user}`, `{client_id}` and `{device}`. A rule has exactly one of `mqtt`, `topic`, `group`, `transactional_id`, `cluster` and `client_id`.',
   ),
   topic: text('Topic name, `prefix*` or `*`, which may contain `{user}`. Applies to every protocol.'),
   group: text('Consumer group, written like `topic`.'),

@@ -88,6 +88,9 @@ const jwtSchema = z.strictObject({
     .min(1)
     .optional()
     .meta({ description: 'Claim that holds the user name. Unset: `sub`.' }),
+  customer_claim: z.string().min(1).optional().meta({
+    description: 'Claim that names the customer. A token with it logs in as `CUSTOMER/USER`. Unset: none.',
+  }),
   clock_tolerance: duration(0, 600_000).optional().meta({
     description: 'How far in the future the `nbf` claim may be. Expiry has no tolerance. Unset: 30s.',
   }),
@@ -213,6 +216,7 @@ export function resolveAuthentication(
           ? { file: absolute(jwt.jwks_file!) }
           : { url: jwt.jwks_url, ...(jwt.jwks_ca && { ca: absolute(jwt.jwks_ca) }) },
       userClaim: jwt.user_claim ?? 'sub',
+      ...(jwt.customer_claim !== undefined && { customerClaim: jwt.customer_claim }),
       clockToleranceMs: jwt.clock_tolerance ?? 30_000,
       refreshIntervalMs: jwt.jwks_refresh_interval ?? 300_000,
     },

@@ -90,7 +90,10 @@ export async function openSingleNode(
   const metaStore = openedMetaStore!; // set by onOwned
   onClose('meta store', () => metaStore.close(), 'store');
   const mappings = new Mappings(mappingSettingsOf(config));
-  const security = await openSecurity({ metaStore, mappings, ...environment }, config);
+  const security = await openSecurity(
+    { metaStore, mappings, requireFormat: (feature) => store.requireFormat(feature), ...environment },
+    config,
+  );
   onClose('security', async () => security.close());
   const hub = await openHub({
     security: security.port,

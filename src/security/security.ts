@@ -67,7 +67,7 @@ async function openEnforced(
   services.push(userService);
   const { authenticator, users } = userService;
   const { openRules } = await import('./rules/rule-service.ts');
-  const ruleService = await openRules(context, config, userService.roles);
+  const ruleService = await openRules(context, config, userService.roles, userService.owners);
   services.push(ruleService);
   const { access, rules } = ruleService;
   return { authenticator, users, access, rules };

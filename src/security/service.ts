@@ -1,6 +1,8 @@
 // The interface between security.ts and the services that it runs: users, rules and quotas.
+
 import type { Mappings } from '../../protocols/mapping/mappings.ts';
 import type { Clock, DeviceMarks, Logger, MetricSink, Role } from '../../protocols/port/index.ts';
+import type { FormatFeature } from '../../storage/files/format-features.ts';
 import type { MetaStore } from '../../storage/index.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
 import type { Audit } from './audit.ts';
@@ -16,6 +18,8 @@ export interface SecurityContext {
   readonly mappings: Mappings;
   /** In a cluster, whether a node is a member, even if it is stopped. */
   readonly isMember?: (nodeId: number) => boolean;
+  /** On a single node, makes older releases refuse the data directory. A cluster has its feature level instead. */
+  readonly requireFormat?: (feature: FormatFeature) => Promise<void>;
 }
 
 export interface SecurityService {
@@ -23,6 +27,12 @@ export interface SecurityService {
   prepare(next: BrokerConfig): (() => void) | Promise<() => void>;
   collect?(sink: MetricSink): void;
   close(): void;
+}
+
+/** The customers for whom `{device}` matches. */
+export interface DeviceOwners {
+  ownerOf(device: string): string | undefined;
+  onChange(listener: () => void): void;
 }
 
 export interface Roles {

@@ -1,6 +1,13 @@
 // The format features that a data directory uses. `node.json` lists them, so that a release without one refuses it.
 
-export const FORMAT_FEATURES = ['compression', 'volumes', 'merged-epochs', 'trial', 'erasure'] as const;
+export const FORMAT_FEATURES = [
+  'compression',
+  'volumes',
+  'merged-epochs',
+  'trial',
+  'erasure',
+  'customers',
+] as const;
 
 export type FormatFeature = (typeof FORMAT_FEATURES)[number];
 

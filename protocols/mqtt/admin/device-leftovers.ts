@@ -31,16 +31,21 @@ export async function deleteLeftovers(
   return typeof deleted === 'number' ? undefined : deleted;
 }
 
-async function retainedUntil(context: Context, name: string, timeMs: number): Promise<string[]> {
-  const { hub, retained } = context;
+export async function retainedTopics(context: Context, filters: readonly string[]): Promise<string[]> {
+  const { retained } = context;
   const topics = new Set<string>();
-  for (const filter of deviceTopicsOf(hub.settings).ownFilters(name)) {
+  for (const filter of filters) {
     await retained.settled(retained.scopeOf(filter));
     for await (const topic of createRetainedAdmin(context).topics(filter, inProcessPrincipal(''), 'write'))
       topics.add(topic);
   }
-  return [...topics].filter((topic) => {
-    const entry = retained.find(topic)?.entry;
-    return entry !== undefined && storedAtMs(hub, entry) <= timeMs;
+  return [...topics];
+}
+
+async function retainedUntil(context: Context, name: string, timeMs: number): Promise<string[]> {
+  const topics = await retainedTopics(context, deviceTopicsOf(context.hub.settings).ownFilters(name));
+  return topics.filter((topic) => {
+    const entry = context.retained.find(topic)?.entry;
+    return entry !== undefined && storedAtMs(context.hub, entry) <= timeMs;
   });
 }

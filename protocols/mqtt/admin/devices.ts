@@ -15,7 +15,7 @@ import { isUnused } from '../state-records/session-records.ts';
 import { commandLifetimes } from './command-lifetimes.ts';
 import { cancelForDevice } from './device-cancel.ts';
 import { listDeliveries, nodeDeliveries } from './device-deliveries.ts';
-import { countLeftovers, deleteLeftovers } from './device-leftovers.ts';
+import { countLeftovers, deleteLeftovers, retainedTopics } from './device-leftovers.ts';
 import { type KnownDevice, lastConnectionOf, readDeviceDetail, readDeviceView } from './device-views.ts';
 import { liveDevices } from './live-devices.ts';
 import { MissedCommands } from './missed-commands.ts';
@@ -188,6 +188,10 @@ export function createDeviceAdmin(
     denials: async (clientId) => (hub.access.enforced ? directory.denials(clientId) : []),
     settle: (names, onLimit) => added.settle(names, onLimit),
     countLeftovers: (name, removedAtMs) => countLeftovers(context, name, removedAtMs),
+    async retainedTopics(filters) {
+      const isLoaded = await context.retained.confirmLoaded();
+      return isLoaded ? retainedTopics(context, filters) : undefined;
+    },
     deleteLeftovers: (name, removedAtMs) => deleteLeftovers(context, name, removedAtMs),
     changeProblem: () => added.problem,
     wrongAddresses: () => context.addresses.list(),

@@ -1,9 +1,15 @@
 // Runs route handlers on other nodes, as placement.ts specifies. The receiving node authenticates the caller, checks
 // the role and validates the request; the handler applies the access rules to the same principal wherever it runs.
+
 import type { FastifyReply, FastifyRequest, RouteOptions } from 'fastify';
 import type { Peers } from '../../../protocols/port/index.ts';
+import {
+  DELAYED_OF_DEVICES_METHOD,
+  type DelayedRequest,
+  serveDelayedOfDevices,
+} from '../customers/delayed.ts';
 import { AdminError, type ErrorBody, errorBody } from '../http/errors.ts';
-import { askOtherNodes, refreshMetadata, refreshView } from '../http/nodes.ts';
+import { askOtherNodes, REFRESH_METHOD, refreshMetadata, refreshView } from '../http/nodes.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { DENIED_CLIENTS_METHOD, deniedClients } from '../security/denials.ts';
 import { LEADER_REPORTS_METHOD, localReports } from '../topics/leader-reports.ts';
@@ -54,6 +60,10 @@ export class ClusterRouter {
       ),
       peers.handle(LEADER_REPORTS_METHOD, (topicIds: string[]) => localReports(target.hub, topicIds)),
       peers.handle(DENIED_CLIENTS_METHOD, () => deniedClients(target.hub)),
+      peers.handle(REFRESH_METHOD, () => refreshMetadata(target.hub).then(() => true)),
+      peers.handle(DELAYED_OF_DEVICES_METHOD, (request: DelayedRequest) =>
+        serveDelayedOfDevices(target, request),
+      ),
     ];
   }
 

@@ -3,6 +3,7 @@ import * as z from 'zod';
 import type { Hub, Partition } from '../../../protocols/port/index.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 
+export const REFRESH_METHOD = 'admin/refresh-metadata';
 const NODE_TIMEOUT_MS = 3000;
 const REFRESH_TIMEOUT_MS = 500;
 
@@ -66,4 +67,9 @@ export async function refreshView(
 export async function refreshMetadata({ cluster, clock }: Hub): Promise<void> {
   const refreshed = cluster.multiNode?.dataPlane.refreshScope({ partitions: [] });
   if (refreshed !== undefined) await withDeadline(clock, REFRESH_TIMEOUT_MS, refreshed);
+}
+
+/** Waits until every node that responds has applied the changes of the metadata so far. */
+export async function refreshAllNodes(hub: Hub): Promise<void> {
+  await askOtherNodes(hub, REFRESH_METHOD, {});
 }

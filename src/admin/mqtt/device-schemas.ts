@@ -39,6 +39,7 @@ const itemSchema = z
     removedAtMs: milliseconds
       .optional()
       .meta({ description: 'When the device was removed. Absent unless its name is blocked.' }),
+    customer: z.string().optional().meta({ description: 'Absent unless the device is assigned to one.' }),
     neverConnected: z
       .boolean()
       .optional()

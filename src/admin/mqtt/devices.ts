@@ -159,6 +159,7 @@ function toConnectionItem(connection: DeviceConnection) {
 function toDeviceItem(view: DeviceView, { hub }: AdminTarget): DeviceItem {
   const { clientId, connected, persistent, queued, queuedIsEstimate, reconnects, counters, lastRefusal } =
     view;
+  const customer = hub.users.deviceLogins?.customers.of(clientId);
   return {
     clientId,
     connected,
@@ -166,6 +167,7 @@ function toDeviceItem(view: DeviceView, { hub }: AdminTarget): DeviceItem {
     ...(view.addedAtMs !== undefined && { addedAtMs: view.addedAtMs, neverConnected: view.neverConnected }),
     ...(view.removedAtMs !== undefined &&
       allowsFeature(hub.cluster, 'former-devices') && { removedAtMs: view.removedAtMs }),
+    ...(customer !== undefined && { customer }),
     ...toConnectionItem(view),
     lastSeenMs: view.lastSeenMs ?? null,
     queued,

@@ -38,7 +38,7 @@ const batchOf = <Device extends z.ZodType<{ name: string }>>(device: Device) =>
       'must not have a name twice',
     );
 
-const namesSchema = z
+export const namesSchema = z
   .strictObject({ devices: batchOf(z.strictObject({ name })) })
   .meta({ id: 'DeviceNames', description: 'The devices to change.' });
 
@@ -143,6 +143,8 @@ const resultsSchema = z
           'not-a-device',
           'removed',
           'has-leftovers',
+          'has-history',
+          'interrupted',
           'other-password',
           'no-password',
           'changing',
@@ -154,6 +156,16 @@ const resultsSchema = z
         leftovers: z.strictObject({ retained: count, lastValues: count, rules: count }).optional().meta({
           description:
             "With `has-leftovers`: the earlier device's retained messages, last values and allow rules.",
+        }),
+        history: z.enum(['records', 'retained', 'delayed', 'unknown']).optional().meta({
+          description:
+            'With `has-history`: the first kind of message found. `unknown` if the search was incomplete.',
+        }),
+        cancelled: count
+          .optional()
+          .meta({ description: 'The waiting and delayed commands that leaving a customer has cancelled.' }),
+        retainedCommands: z.array(z.string()).optional().meta({
+          description: 'After leaving a customer: up to 100 topics whose retained commands still arrive.',
         }),
         deletedAtMs: milliseconds.optional().meta({
           description: 'Set by an addition or a check if an earlier user of this name was deleted.',
@@ -181,6 +193,7 @@ const loginSchema = z
     addedAtMs: milliseconds.nullable(),
     oldPasswordUntilMs: milliseconds.nullable(),
     removedAtMs: milliseconds.nullable(),
+    customer: z.string().optional(),
   })
   .meta({ id: 'DeviceLogin', description: 'A `changing` device has not used its new password yet.' });
 
@@ -213,7 +226,7 @@ type Requested = readonly { readonly name: string; readonly password?: string | 
 
 const readConfig = { role: 'admin', errorCodes: ['conflict'] } as const;
 
-const batchRoute = <Body extends z.ZodType>(operationId: string, summary: string, body: Body) => ({
+export const batchRoute = <Body extends z.ZodType>(operationId: string, summary: string, body: Body) => ({
   // The bodies contain passwords.
   config: {
     role: 'admin',
@@ -230,15 +243,17 @@ const batchRoute = <Body extends z.ZodType>(operationId: string, summary: string
   },
 });
 
+export function requireLogins({ hub }: AdminTarget): DeviceLogins {
+  const { deviceLogins } = hub.users;
+  if (deviceLogins !== undefined) return deviceLogins;
+  throw new AdminError(
+    'conflict',
+    'The hub has no logins. Set one up with polylog init --fleet --host NAME.',
+  );
+}
+
 export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void {
-  const logins = (): DeviceLogins => {
-    const { deviceLogins } = target.hub.users;
-    if (deviceLogins !== undefined) return deviceLogins;
-    throw new AdminError(
-      'conflict',
-      'The hub has no logins. Set one up with polylog init --fleet --host NAME.',
-    );
-  };
+  const logins = () => requireLogins(target);
 
   const withNames = async (
     requested: Requested,
@@ -287,13 +302,15 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
       tags: ['users'],
       querystring: pageQuery.extend({
         state: state.optional().meta({ description: 'Only the devices in this state.' }),
+        customer: name.optional().meta({ description: "Only this customer's devices." }),
       }),
       response: { 200: loginPage, ...errorResponses },
     },
     handler: ({ query }) => {
       const selected = logins()
         .list()
-        .filter((login) => login.state === (query.state ?? login.state));
+        .filter((login) => login.state === (query.state ?? login.state))
+        .filter((login) => login.customer === (query.customer ?? login.customer));
       return paginate(selected, (login) => login.name, query);
     },
   });

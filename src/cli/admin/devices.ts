@@ -7,6 +7,7 @@ import {
   addCommandGroup,
   adminAction,
   type CommandLine,
+  CUSTOMER_COLUMN,
   formatTimestamp,
   print,
   printItems,
@@ -32,6 +33,7 @@ interface DeviceItem extends Connection, QueueSize {
   readonly connected: boolean;
   readonly persistent: boolean;
   readonly addedAtMs?: number;
+  readonly customer?: string;
   readonly removedAtMs?: number;
   readonly neverConnected?: boolean;
   readonly lastSeenMs: number | null;
@@ -152,11 +154,15 @@ export function addDeviceCommands(cli: CommandLine): Command {
               })
             : await rankedDevices(cli, admin, PATH + queryString({ ...filters, sort, limit: RANKED_MAX }));
         if (sort === 'dropped')
-          await printItems(io, options, items, [...HEADINGS, 'DROPPED'], (device) => [
-            ...deviceCells(device),
-            device.counters.dropped,
-          ]);
-        else await printItems(io, options, items, HEADINGS, deviceCells);
+          await printItems(
+            io,
+            options,
+            items,
+            [...HEADINGS, 'DROPPED'],
+            (device) => [...deviceCells(device), device.counters.dropped],
+            CUSTOMER_COLUMN,
+          );
+        else await printItems(io, options, items, HEADINGS, deviceCells, CUSTOMER_COLUMN);
         if (
           transient > 0 &&
           options.output === 'table' &&
@@ -296,6 +302,7 @@ function formatDevice(device: Device, columns: number | undefined): string {
     rows.length === 0 ? [] : table(headings, rows, columns);
   return [
     section(HEADINGS, [deviceCells(device)]),
+    device.customer === undefined ? [] : `Customer: ${device.customer}\n`,
     device.addedAtMs === undefined || device.persistent
       ? []
       : 'Commands cannot wait for this device, because it has no persistent session. With mqtt.keep_commands, it needs none.\n',

@@ -1,4 +1,5 @@
 // Defines the `polylog devices` commands that manage logins.
+
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { DeviceLoginView } from '../../../protocols/port/index.ts';
 import { parseDuration, parseTimeSpec } from '../../../storage/base/time-spec.ts';
@@ -9,11 +10,13 @@ import {
   addAdminCommand,
   adminAction,
   type CommandLine,
+  CUSTOMER_COLUMN,
   formatTimestamp,
   printItems,
   queryString,
 } from '../subcommands.ts';
 import type { AddOptions } from './add-devices.ts';
+import type { AssignOptions } from './assign-devices.ts';
 import type { MarkOptions, RemoveOptions } from './change-devices.ts';
 import type { PasswdOptions } from './change-passwords.ts';
 import type { ReadmitOptions } from './readmit-devices.ts';
@@ -117,7 +120,38 @@ export function addProvisioningCommand(cli: CommandLine, devices: Command): void
       await markDevices(admin, names, options, cli.io);
     }),
   );
+  addAssignCommand(cli, devices);
   addLoginsCommand(cli, devices);
+}
+
+function addAssignCommand(cli: CommandLine, devices: Command): void {
+  addNamesCommand(devices, 'assign', 'give devices to a customer; safe to repeat', [
+    'devices assign truck-7 --customer acme',
+    'devices assign --from sold.txt --customer borg --keep-history',
+    'devices assign truck-7 --none',
+    'devices assign --confirm',
+  ])
+    .option('--customer <name>', 'the new customer')
+    .addOption(new Option('--none', 'leave the devices without a customer').conflicts('customer'))
+    .addOption(
+      new Option('--keep-history', "let the customer see the devices' earlier messages").conflicts('none'),
+    )
+    .addOption(
+      new Option('--confirm', 'after a restore: confirm that every device has the right customer').conflicts([
+        'customer',
+        'none',
+        'keepHistory',
+        'from',
+        'column',
+      ]),
+    )
+    .option('--out <file>', 'the .csv or .json file whose history records the assignment', DEFAULT_FILE)
+    .action(
+      adminAction(cli, async (admin, options: AssignOptions, names: string[]) => {
+        const { assignDevices } = await import('./assign-devices.ts');
+        await assignDevices(admin, names, options, cli.io);
+      }),
+    );
 }
 
 function addReadmitCommand(cli: CommandLine, devices: Command): void {
@@ -163,22 +197,26 @@ function addLoginsCommand(cli: CommandLine, devices: Command): void {
   ])
     .addOption(new Option('--state <state>', 'show only these').choices(['active', 'changing', 'removed']))
     .option('--search <text>', 'show only names that contain this text')
+    .option('--customer <name>', "show only this customer's devices")
     .action(
-      adminAction(cli, (admin, options: AdminOptions & { state?: string; search?: string }) =>
-        printItems(
-          cli.io,
-          options,
-          admin.items<DeviceLoginView>(
-            `/api/v1/device-logins${queryString({ state: options.state, search: options.search })}`,
+      adminAction(
+        cli,
+        (admin, options: AdminOptions & { state?: string; search?: string; customer?: string }) =>
+          printItems(
+            cli.io,
+            options,
+            admin.items<DeviceLoginView>(
+              `/api/v1/device-logins${queryString({ state: options.state, search: options.search, customer: options.customer })}`,
+            ),
+            ['DEVICE', 'STATE', 'HASH', 'ADDED', 'OLD-UNTIL', 'REMOVED'],
+            ({ name, state, passwordHash, addedAtMs, oldPasswordUntilMs, removedAtMs }) => [
+              name,
+              state,
+              passwordHash,
+              ...[addedAtMs, oldPasswordUntilMs, removedAtMs].map(formatTimestamp),
+            ],
+            CUSTOMER_COLUMN,
           ),
-          ['DEVICE', 'STATE', 'HASH', 'ADDED', 'OLD-UNTIL', 'REMOVED'],
-          ({ name, state, passwordHash, addedAtMs, oldPasswordUntilMs, removedAtMs }) => [
-            name,
-            state,
-            passwordHash,
-            ...[addedAtMs, oldPasswordUntilMs, removedAtMs].map(formatTimestamp),
-          ],
-        ),
       ),
     );
 }

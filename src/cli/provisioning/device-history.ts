@@ -5,8 +5,10 @@ import type { DeviceRow } from './device-file.ts';
 export const historyEventSchema = z.object({
   at: z.iso.datetime(),
   /** `revoked` is a replacement that ended every earlier password at once. `added` gives a used name to a new device. */
-  event: z.enum(['replaced', 'revoked', 'removed', 'unblocked', 'added', 'readmitted']),
+  event: z.enum(['replaced', 'revoked', 'removed', 'unblocked', 'added', 'readmitted', 'assigned']),
   username: z.string(),
+  /** On an `assigned` event. Null means none. */
+  customer: z.string().nullable().optional(),
   password: z.string().optional(),
   /** The device had not logged in with this password, so it probably holds the one before. */
   unused: z.boolean().optional(),
@@ -63,6 +65,8 @@ export class DeviceHistory {
 
   add(events: Iterable<HistoryEvent>): void {
     for (const event of events) {
+      // An assignment changes no password.
+      if (event.event === 'assigned') continue;
       if (!this.#events.has(event.username)) this.#events.set(event.username, []);
       this.#events.get(event.username)!.push(event);
     }

@@ -53,7 +53,7 @@ interface SendHooks {
 /** The first Ctrl-C stops after the current request, so that the output can tell the state. */
 export async function sendDevices(
   admin: AdminClient,
-  action: 'add' | 'check' | 'passwd' | 'readmit' | 'mark' | 'remove' | 'unblock',
+  action: 'add' | 'check' | 'passwd' | 'readmit' | 'mark' | 'remove' | 'unblock' | 'assign',
   {
     devices,
     ...options

@@ -1,5 +1,7 @@
 // Validation, canonical form and placeholders of a single access rule.
+
 import { createHash } from 'node:crypto';
+import { customerOfUser, DEVICE_LEVEL } from '../../../protocols/access/customers.ts';
 import { ANONYMOUS } from '../../../protocols/access/principals.ts';
 import { isTopicFilter } from '../../../protocols/mapping/topic-filter.ts';
 import type { AccessRule, AccessRuleView, Operation, Principal } from '../../../protocols/port/index.ts';
@@ -22,7 +24,7 @@ export const RULE_OPERATIONS = [
 /** Maximum number of rules, counted separately for the configuration file and for those created at run time. */
 export const RULES_MAX = 100_000;
 export const CLUSTER_NAME = 'kafka-cluster';
-export const PLACEHOLDER = /\{(user|client_id)\}/;
+export const PLACEHOLDER = /\{(user|client_id|device)\}/;
 
 const PLACEHOLDERS = new RegExp(PLACEHOLDER, 'g');
 const FILTER_SYNTAX = /[+#/]/;
@@ -93,7 +95,12 @@ function networkProblem(from: string | undefined): string | undefined {
   return `must be an IP address or a CIDR range such as "10.0.0.0/8", not ${JSON.stringify(from)}`;
 }
 
-function nameProblem({ kind, name, prefixed }: AccessRule): string | undefined {
+function nameProblem({ kind, name, prefixed, effect }: AccessRule): string | undefined {
+  if (name.includes(DEVICE_LEVEL)) {
+    if (kind !== 'mqtt' || effect !== 'allow') return 'may contain {device} only in an mqtt allow rule';
+    if (!name.split('/').includes(DEVICE_LEVEL) || name.split(DEVICE_LEVEL).length > 2)
+      return 'may contain {device} only once, as a whole level';
+  }
   if (kind !== 'mqtt') {
     if (name.includes('{client_id}')) return 'may contain {client_id} only in an mqtt rule';
     if (kind === 'client-id' && name.includes('*') && (prefixed || name !== '*'))
@@ -105,7 +112,7 @@ function nameProblem({ kind, name, prefixed }: AccessRule): string | undefined {
   if (prefixed) return 'cannot be a prefix in an mqtt rule; end the filter with /#';
   if (!isTopicFilter(name)) return 'must be a topic filter: + and # occupy a whole level, and # is last';
   if (/^\$(share|replay)\//.test(name)) return 'must be a plain filter, without $share or $replay';
-  return placeholderProblem(name, '{user} or {client_id}');
+  return placeholderProblem(name, '{user}, {client_id} or {device}');
 }
 
 function placeholderProblem(name: string, choices: string): string | undefined {
@@ -149,12 +156,17 @@ export function coversOperation({ effect, operations }: AccessRule, operation: O
   return false;
 }
 
+export const hasDeviceLevel = ({ name }: Pick<AccessRule, 'name'>): boolean => name.includes(DEVICE_LEVEL);
+
 /** Whether a rule that is not an `mqtt` rule applies to every name. */
 export function isWildcardRule({ kind, name, prefixed }: AccessRule): boolean {
   return kind === 'cluster' || (name === '*' && !prefixed);
 }
 
-/** Fills in the placeholders. Returns undefined, which matches nothing, if a value is absent or would widen the rule. */
+/**
+ * Fills in the placeholders. Returns undefined, which matches nothing, if a value is absent or would widen the rule.
+ * `{device}` becomes `+`, so the result of such a rule matches more topics than the rule allows.
+ */
 export function expandName(name: string, principal: Principal): string | undefined {
   if (!name.includes('{')) return name;
   let isUsable = true;
@@ -168,6 +180,7 @@ export function expandName(name: string, principal: Principal): string | undefin
 
 /** The value of the placeholder at position `at` of a rule's name. Undefined if it is absent or would widen the rule. */
 export function placeholderValue(placeholder: string, at: number, principal: Principal): string | undefined {
+  if (placeholder === DEVICE_LEVEL) return customerOfUser(principal) === undefined ? undefined : '+';
   const user = principal.name === ANONYMOUS ? undefined : principal.name;
   const value = placeholder === '{user}' ? user : principal.clientId;
   if (!value || FILTER_SYNTAX.test(value) || (at === 0 && value.startsWith('$'))) return undefined;

@@ -175,6 +175,7 @@ function Details({ device }: { device: Detail }) {
   return (
     <Facts
       rows={[
+        ['Customer', device.customer],
         ['Added', device.addedAtMs === undefined ? undefined : formatTime(device.addedAtMs)],
         ['Last seen', formatTime(device.lastSeenMs)],
         ['User', device.user ?? '–'],

@@ -60,6 +60,17 @@ const COLUMNS: Column<Device>[] = [
   { title: 'Dropped', class: 'number optional', cell: ({ counters }) => formatCount(counters.dropped) },
 ];
 
+const CUSTOMER: Column<Device> = {
+  title: 'Customer',
+  class: 'optional',
+  cell: ({ customer }) => customer ?? '–',
+};
+
+function columnsFor(devices: readonly Device[]): Column<Device>[] {
+  const hasCustomers = devices.some(({ customer }) => customer !== undefined);
+  return hasCustomers ? [...COLUMNS.slice(0, 2), CUSTOMER, ...COLUMNS.slice(2)] : COLUMNS;
+}
+
 function State({ device }: { device: Device }) {
   const sinceMs = sinceMsOf(device);
   const note = [sinceMs !== null && formatSpan(Date.now() - sinceMs), formatCause(device)];
@@ -143,7 +154,12 @@ export function DeviceList() {
         {page.data?.partial && <p class="muted">Still searching the offline sessions for longer queues…</p>}
         <Loaded resource={page}>
           {({ items }) => (
-            <Table rows={items} columns={COLUMNS} keyOf={({ clientId }) => clientId} empty={empty} />
+            <Table
+              rows={items}
+              columns={columnsFor(items)}
+              keyOf={({ clientId }) => clientId}
+              empty={empty}
+            />
           )}
         </Loaded>
         <Pager {...paging} next={page.data?.next} />

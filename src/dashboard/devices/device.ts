@@ -22,6 +22,7 @@ export interface Device extends Connection {
   clientId: string;
   connected: boolean;
   persistent: boolean;
+  customer?: string;
   /** These two are set only for an added device. */
   addedAtMs?: number;
   neverConnected?: boolean;

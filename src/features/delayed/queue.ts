@@ -108,7 +108,7 @@ export class Queue implements DelayQueue {
       const messages = await reader.load(entries, { caches: false });
       for (const loaded of messages) {
         const view = toView(loaded, this.#hub.clock);
-        if (!matches(view)) continue;
+        if (!matches(view, loaded.message)) continue;
         if (items.length === limit) return { items, next: items.at(-1)!.id };
         items.push(view);
         onPayload?.(view.id, loaded.message.value);

@@ -109,7 +109,8 @@ function topicProblem(
   client: AclClient,
 ): string | undefined {
   if (name.includes('${')) return 'has a placeholder other than username and clientid, or one after "eq"';
-  if (PLACEHOLDER.test(source.replaceAll('${', ''))) return 'has {user} or {client_id} as literal text';
+  if (PLACEHOLDER.test(source.replaceAll('${', '')))
+    return 'has {user}, {client_id} or {device} as literal text';
   // EMQX would insert the token, which must not be stored with the rules.
   if (client.isToken && name.includes('{user}')) return 'has the placeholder username, which is a token';
   // A queue subscription is checked by its group and its plain filter, so this rule would never match it.

@@ -93,7 +93,7 @@ function parseRule(keyword: string, text: string, user: string): AccessRule | st
   const [accessType, filter] = rest === '' ? ['readwrite', first] : [first, rest];
   const access = ACCESS_TYPES.get(accessType);
   if (access === undefined) return 'the access type must be read, write, readwrite or deny';
-  if (PLACEHOLDER.test(filter)) return 'a literal {user} or {client_id} would become a placeholder';
+  if (PLACEHOLDER.test(filter)) return 'a literal {user}, {client_id} or {device} would become a placeholder';
   const isPattern = keyword === 'pattern';
   const name = isPattern ? filter.replaceAll('%u', '{user}').replaceAll('%c', '{client_id}') : filter;
   const rule: AccessRule = {

@@ -18,6 +18,7 @@ import type {
 } from '../../../protocols/port/index.ts';
 import { DELAY_TOPIC, DELAYED_PREFIX, parseDelayedName } from '../../../protocols/records/delay-topic.ts';
 import { isReservedTopicName } from '../../config/definitions/topic-names.ts';
+import type { DeviceOwners } from '../service.ts';
 import { ClientIdRestrictions } from './client-ids.ts';
 import { hasExceptions, holds, overrides, type RankedRule } from './login-rules.ts';
 import { findReadableParts } from './readable-parts.ts';
@@ -46,9 +47,10 @@ export class Policy {
     roleOf: (user: string) => Role | undefined,
     hasDelayedPublish = false,
     isDevice: (name: string) => boolean = () => false,
+    ownerOf?: DeviceOwners['ownerOf'],
   ) {
     this.mappings = mappings;
-    this.#rules = new RuleSet(rules, mappings.rules, isDevice);
+    this.#rules = new RuleSet(rules, mappings.rules, isDevice, ownerOf);
     this.#clientIds = new ClientIdRestrictions(rules, isDevice);
     this.#userRole = roleOf;
     this.#hasDelayedPublish = hasDelayedPublish;

@@ -1,7 +1,9 @@
 // Intersects a subscription's filter with the `mqtt` rules that allow reading.
+
 import { covers, intersection, intersects, type Pattern } from '../../../protocols/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mapping/reach.ts';
 import type { ReadableParts } from '../../../protocols/port/index.ts';
+import { hasDeviceLevel } from '../../config/definitions/access-rule.ts';
 import type { Query, RuleSet } from './rule-set.ts';
 
 /** With more parts, the filter stays whole. */
@@ -20,16 +22,21 @@ export function findReadableParts(
     undefined;
   if (
     isTopicAllowed ||
-    rules.byFilter(query, 'allow', filter, (name) => covers(filterPattern(name), pattern))
+    rules.byFilter(
+      query,
+      'allow',
+      filter,
+      (name, rule) => !hasDeviceLevel(rule) && covers(filterPattern(name), pattern),
+    )
   )
     return hasDenials(filter) ? { filters: [filter], isExact: false } : undefined;
   const parts = new Set<string>();
   let isExact = true;
-  rules.byFilter(query, 'allow', filter, (name, { from }) => {
+  rules.byFilter(query, 'allow', filter, (name, rule) => {
     const part = intersection(filterPattern(name), pattern);
     if (part === undefined) return false;
     // The search checks a rule's address only after this condition.
-    isExact &&= from === undefined;
+    isExact &&= rule.from === undefined && !hasDeviceLevel(rule);
     return parts.add(filterOf(part)).size > PARTS_MAX;
   });
   if (parts.size > PARTS_MAX) return { filters: [filter], isExact: false };

@@ -78,12 +78,17 @@ export class RuleAccess implements Access {
    */
   invalidate(clients: AffectedClients = 'all'): void {
     this.#policy = undefined;
+    this.forgetDecisions(clients);
+  }
+
+  /** Suffices after a change of assignments, because the policy looks those up for each decision. */
+  forgetDecisions(clients?: AffectedClients): void {
     this.#topics.clear();
     this.#mqttTopics.clear();
     this.#filters.clear();
     this.#prefixes = new ReadablePrefixes();
     this.#version++;
-    for (const listener of this.#clientIdListeners) listener(clients);
+    if (clients !== undefined) for (const listener of this.#clientIdListeners) listener(clients);
     for (const { call } of [...this.#listeners]) call();
   }
 

@@ -1,6 +1,6 @@
 import type { Access, RuleAdmin } from '../../../protocols/port/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
-import type { Roles, SecurityContext, SecurityService } from '../service.ts';
+import type { DeviceOwners, Roles, SecurityContext, SecurityService } from '../service.ts';
 import { ClientIdChanges } from './client-id-changes.ts';
 import { DeviceSelector } from './device-selector.ts';
 import { explain } from './explain.ts';
@@ -19,6 +19,7 @@ export async function openRules(
   context: SecurityContext,
   config: BrokerConfig,
   roles: Roles,
+  owners: DeviceOwners,
 ): Promise<RuleService> {
   let { mqtt } = config;
   const { mappings } = context;
@@ -41,6 +42,7 @@ export async function openRules(
         (user) => roles.roleOf(user),
         mqtt.delayedPublish,
         (name) => devices.selects(name),
+        (device) => owners.ownerOf(device),
       ),
     denied(principal, operation, kind, name, details) {
       denials[kind]++;
@@ -52,6 +54,7 @@ export async function openRules(
   const onRulesChanged = () => access.invalidate(clientIdChanges.update(store.list()));
   store.onStoredChange(onRulesChanged);
   mappings.onReplaced(() => access.invalidate({ users: [], idPrefixes: [] }));
+  owners.onChange(() => access.forgetDecisions());
   roles.onRoleChange((users) => access.invalidate({ users, idPrefixes: [] }));
 
   return {

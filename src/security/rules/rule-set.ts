@@ -1,11 +1,11 @@
 // An immutable set of rules, grouped by user, effect and kind. A group is indexed when it is first searched.
+
 import { isIP } from 'node:net';
 import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
 import { kafkaTopicsOf, mayStore } from '../../../protocols/mapping/overlap.ts';
 import { covers } from '../../../protocols/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mapping/reach.ts';
 import type { CompiledRule } from '../../../protocols/mapping/rule.ts';
-import { matchesFilter } from '../../../protocols/mapping/topic-filter.ts';
 import { type AddressList, addressList } from '../../../protocols/net/address-list.ts';
 import type {
   AccessRule,
@@ -15,7 +15,13 @@ import type {
   Principal,
   ResourceKind,
 } from '../../../protocols/port/index.ts';
-import { coversOperation, expandName, isWildcardRule } from '../../config/definitions/access-rule.ts';
+import {
+  coversOperation,
+  expandName,
+  hasDeviceLevel,
+  isWildcardRule,
+} from '../../config/definitions/access-rule.ts';
+import type { DeviceOwners } from '../service.ts';
 import { FilterIndex, widestLevels } from './filter-index.ts';
 import { LoginRuleCache } from './login-rule-cache.ts';
 import { hasExceptions, holds, overrides, type RankedRule } from './login-rules.ts';
@@ -46,12 +52,15 @@ export class RuleSet {
   readonly #mappings: readonly CompiledRule[];
   readonly #devices: RuleGroups = { allow: {}, deny: {} };
   readonly #isDevice: (name: string) => boolean;
+  readonly #ownerOf: DeviceOwners['ownerOf'] | undefined;
 
   constructor(
     rules: readonly AccessRuleView[],
     mappings: readonly CompiledRule[],
     isDevice: (name: string) => boolean,
+    ownerOf?: DeviceOwners['ownerOf'],
   ) {
+    this.#ownerOf = ownerOf;
     this.#isDevice = isDevice;
     this.#mappings = mappings;
     for (const rule of rules) {
@@ -100,12 +109,14 @@ export class RuleSet {
   readonly #acceptsTopic = (rule: RankedRule, query: Query, topic: string): boolean =>
     coversOperation(rule, query.operation) &&
     holds(rule, query.request) &&
-    matchesTopic(rule.name, query.principal, topic) &&
+    matchesTopic(rule.name, query.principal, topic, this.#ownerOf) &&
     this.#coversAddress(rule, query.principal) &&
     !(hasExceptions(rule) && this.#isOverriddenAt(query, rule, topic));
 
   #isOverriddenAt(query: Query, deny: AccessRuleView, topic: string): boolean {
-    return this.#isOverridden(query, deny, topic, (name) => matchesFilter(name, topic));
+    return this.#isOverridden(query, deny, topic, (_name, allow) =>
+      matchesTopic(allow.name, query.principal, topic, this.#ownerOf),
+    );
   }
 
   /** Finds an `mqtt` rule that meets the condition, among those that may intersect a topic or filter. */
@@ -155,16 +166,15 @@ export class RuleSet {
   }
 
   /** Whether an `mqtt` allow rule that takes precedence over the deny rule meets the condition. */
-  #isOverridden(
-    query: Query,
-    deny: AccessRuleView,
-    filter: string,
-    condition: (name: string) => boolean,
-  ): boolean {
+  #isOverridden(query: Query, deny: AccessRuleView, filter: string, condition: Condition): boolean {
     return (
       hasExceptions(deny) &&
-      this.byFilter(query, 'allow', filter, (name, allow) => overrides(allow, deny) && condition(name)) !==
-        undefined
+      this.byFilter(
+        query,
+        'allow',
+        filter,
+        (name, allow) => overrides(allow, deny) && condition(name, allow),
+      ) !== undefined
     );
   }
 
@@ -174,7 +184,12 @@ export class RuleSet {
       if (!coversOperation(rule, operation) || !holds(rule, request)) return false;
       const name = expandName(rule.name, principal);
       if (name === undefined || !condition(name, rule) || !this.#coversAddress(rule, principal)) return false;
-      return !this.#isOverridden(query, rule, name, (own) => covers(filterPattern(own), filterPattern(name)));
+      return !this.#isOverridden(
+        query,
+        rule,
+        name,
+        (own, allow) => !hasDeviceLevel(allow) && covers(filterPattern(own), filterPattern(name)),
+      );
     };
   }
 

@@ -1,4 +1,5 @@
 // Verifies JSON Web Tokens (RFC 7519) against the configured issuer, audience and keys.
+import { customerNameProblem } from '../../../protocols/access/customers.ts';
 import type { JwtConfig } from '../../config/users.ts';
 import type { JwtKeys, SigningKey } from './jwt-keys.ts';
 
@@ -9,7 +10,7 @@ const ALGORITHMS = 'RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 ES512 EdDSA 
 export interface VerifiedJwt {
   readonly user: string;
   readonly expiresAtMs: number;
-  /** False once the signing key leaves the key set, or the configured issuer, audience or user claim changes. */
+  /** False once the signing key leaves the key set, or the configured issuer, audience or claims change. */
   isTrusted(): boolean;
 }
 
@@ -54,10 +55,20 @@ export async function verifyJwt(
         return `claim-${config.audienceClaim}`;
       const user = payload[config.userClaim];
       if (typeof user !== 'string') return `claim-${config.userClaim}`;
+      const claimed = config.customerClaim === undefined ? undefined : payload[config.customerClaim];
+      const customer = Number.isSafeInteger(claimed) ? String(claimed) : claimed;
+      if (customer !== undefined) {
+        if (typeof customer !== 'string' || customerNameProblem(customer) !== undefined)
+          return `claim-${config.customerClaim}`;
+        if (user === '') return `claim-${config.userClaim}`;
+      } else if (config.customerClaim !== undefined && user.includes('/')) {
+        // The name would pass for that of a customer's user.
+        return `claim-${config.userClaim}`;
+      }
       // The tolerance is for `nbf` only: a login must not outlive its token.
       const expiresAtMs = Math.min(Math.floor(payload.exp! * 1000), Number.MAX_SAFE_INTEGER);
       return {
-        user,
+        user: customer === undefined ? user : `${customer}/${user}`,
         expiresAtMs,
         isTrusted: () => keySet.keys.has(id) && acceptsSameClaims(config, keySet.config),
       };
@@ -74,6 +85,7 @@ function acceptsSameClaims(before: JwtConfig, after: JwtConfig | undefined): boo
     before.issuer === after?.issuer &&
     before.audience === after.audience &&
     before.audienceClaim === after.audienceClaim &&
-    before.userClaim === after.userClaim
+    before.userClaim === after.userClaim &&
+    before.customerClaim === after.customerClaim
   );
 }

@@ -1,4 +1,5 @@
 // Assembles users and authentication, and applies their configuration at startup and on reload.
+
 import { reservedNames } from '../../../protocols/mapping/device-templates.ts';
 import type { Authenticator, Logger, UserAdmin } from '../../../protocols/port/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
@@ -7,6 +8,7 @@ import type { DeclaredUser } from '../../config/users.ts';
 import { StoredMap } from '../../hub/stored-map.ts';
 import type { LoginService } from '../http-logins/login-service.ts';
 import {
+  type DeviceOwners,
   type Roles,
   SecurityConfigError,
   type SecurityContext,
@@ -15,6 +17,7 @@ import {
 } from '../service.ts';
 import { HubAuthenticator } from './authenticator.ts';
 import { CredentialFactory, loadSaltKey } from './credentials.ts';
+import { Assignments } from './devices/assignments.ts';
 import { HubDeviceLogins } from './devices/device-logins.ts';
 import { FormerDevices } from './devices/former-devices.ts';
 import { PasswordChanges } from './devices/password-changes.ts';
@@ -32,6 +35,7 @@ export interface UserService extends SecurityService {
   readonly authenticator: Authenticator;
   readonly users: UserAdmin;
   readonly roles: Roles;
+  readonly owners: DeviceOwners;
 }
 
 /** @throws SecurityConfigError or StorageError */
@@ -46,6 +50,12 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
     throw error;
   });
   const former = await FormerDevices.open(metaStore, generations).catch((error: unknown) => {
+    generations.close();
+    stored.close();
+    throw error;
+  });
+  const assignments = await Assignments.open(context).catch((error: unknown) => {
+    former.close();
     generations.close();
     stored.close();
     throw error;
@@ -70,6 +80,7 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
     iterations,
     passwordChanges,
     former,
+    assignments,
     config: config.authentication.devices,
     hasExternalLogins: () => hasExternalLogins,
     isReservedName: (name) => reserved.has(name),
@@ -117,6 +128,7 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
       hasLoginService: () => loginService !== undefined,
     }),
     roles: directory,
+    owners: assignments,
     prepare: async (next) => {
       const { users, jwt } = next.authentication;
       const applyJwt = await jwtKeys.prepare(jwt);
@@ -153,6 +165,7 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
       passwordChanges.close();
       loginService?.close();
       jwtKeys.close();
+      assignments.close();
       former.close();
       generations.close();
       stored.close();

@@ -1,5 +1,7 @@
 // Adds, marks and removes devices, and gives them new passwords.
+
 import type {
+  DeviceCustomers,
   DeviceLoginSettings,
   DeviceLogins,
   DeviceLoginView,
@@ -31,13 +33,15 @@ import { hashGeneratedPassword, hashPassword, type ScramParameters, verifyPasswo
 import type { LoginQueue } from '../login-queue.ts';
 import { type StoredPassword, type StoredUser, withPassword } from '../stored-user.ts';
 import { rolePasswordProblem } from '../user-change.ts';
+import type { Assignments } from './assignments.ts';
 import { type BatchParts, type Decision, writeBatch } from './batch-writer.ts';
+import { HubDeviceCustomers } from './customers.ts';
 import { denyRuleWrites } from './deny-rules.ts';
 import type { FormerDevices } from './former-devices.ts';
 import type { PasswordChanges } from './password-changes.ts';
 
-/** A removal writes a tombstone, a generation and two rules. */
-const NAMES_PER_TRANSACTION = CHANGES_PER_TRANSACTION_MAX / 2;
+/** A removal writes a tombstone, a generation, two rules and an assignment. */
+const NAMES_PER_TRANSACTION = Math.floor((2 * CHANGES_PER_TRANSACTION_MAX) / 5);
 
 interface DeviceLoginParts extends BatchParts {
   readonly generations: UserGenerations;
@@ -45,6 +49,7 @@ interface DeviceLoginParts extends BatchParts {
   readonly iterations: number;
   readonly passwordChanges: PasswordChanges;
   readonly former: FormerDevices;
+  readonly assignments: Assignments;
   readonly config: { readonly isMarked: boolean; readonly passwordHash: 'scram' | 'sha-512' };
   /** Whether a listener accepts certificates or JWTs. */
   hasExternalLogins(): boolean;
@@ -53,10 +58,12 @@ interface DeviceLoginParts extends BatchParts {
 }
 
 export class HubDeviceLogins implements DeviceLogins {
+  readonly customers: DeviceCustomers;
   readonly #parts: DeviceLoginParts;
 
   constructor(parts: DeviceLoginParts) {
     this.#parts = parts;
+    this.customers = new HubDeviceCustomers(parts, parts.assignments);
   }
 
   settings(): DeviceLoginSettings {
@@ -71,7 +78,7 @@ export class HubDeviceLogins implements DeviceLogins {
   list(): DeviceLoginView[] {
     return [...this.#parts.stored.entries]
       .filter(([, entry]) => (entry.addedAtMs ?? entry.removedAtMs ?? entry.next) !== undefined)
-      .map(([name, entry]) => loginView(name, entry))
+      .map(([name, entry]) => loginView(name, entry, this.customers.of(name)))
       .sort((left, right) => (left.name < right.name ? -1 : 1));
   }
 
@@ -163,7 +170,7 @@ export class HubDeviceLogins implements DeviceLogins {
   }
 
   remove(actor: Principal, names: readonly string[], force: boolean): DeviceOutcomes {
-    const { generations, hasExternalLogins } = this.#parts;
+    const { generations, assignments, hasExternalLogins } = this.#parts;
     return this.#changeNames(actor, names, (name) => {
       const found = this.#find(name);
       if (found === 'removed') return 'unchanged';
@@ -174,6 +181,7 @@ export class HubDeviceLogins implements DeviceLogins {
         entry: { source: 'runtime', tokens: [], removedAtMs: this.#nowMs(), hasDenyRules },
         alongside: () => [
           ...generations.deletion(name),
+          ...assignments.removal(name),
           ...(hasDenyRules ? denyRuleWrites(name, 'put') : []),
         ],
         action: 'user-removed',
@@ -376,7 +384,7 @@ export class HubDeviceLogins implements DeviceLogins {
   }
 }
 
-function loginView(name: string, entry: StoredUser): DeviceLoginView {
+function loginView(name: string, entry: StoredUser, customer: string | undefined): DeviceLoginView {
   const { addedAtMs = null, removedAtMs = null, next } = entry;
   const state = next === undefined ? 'active' : 'changing';
   return {
@@ -386,6 +394,7 @@ function loginView(name: string, entry: StoredUser): DeviceLoginView {
     addedAtMs,
     oldPasswordUntilMs: next?.oldUntilMs ?? null,
     removedAtMs,
+    ...(customer !== undefined && { customer }),
   };
 }
 

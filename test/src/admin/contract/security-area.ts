@@ -83,6 +83,16 @@ export const securityArea: Area = {
     },
     'GET /api/v1/device-logins/settings': { valid: [`${LOGINS}/settings`], invalid: [] },
     ...deviceBatch('readmit', { password: null }),
+    [`POST ${LOGINS}:assign`]: {
+      valid: [{ path: `${LOGINS}:assign`, body: { devices: [{ name: 'pump' }], customer: 'acme' } }],
+      invalid: [
+        {
+          ...rejected(`${LOGINS}:assign`, 400, 'invalid_request', 'customer'),
+          body: { devices: [], customer: 'a/b' },
+        },
+      ],
+    },
+    [`POST ${LOGINS}:confirm-assignments`]: { valid: [`${LOGINS}:confirm-assignments`], invalid: [] },
     ...deviceBatch('remove'),
     ...deviceBatch('unblock'),
     'GET /api/v1/access/rules': { valid: [RULES], invalid: invalidPaging(RULES) },

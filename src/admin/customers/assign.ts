@@ -1,0 +1,93 @@
+// Changes the customer of devices. A move releases a device, cancels its commands and then assigns it. The device has no
+// customer in between, so a repeat completes an interrupted move.
+import { resourceOwner } from '../../../protocols/access/owners.ts';
+import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
+import type { DeviceCustomers, DeviceOutcome, Principal } from '../../../protocols/port/index.ts';
+import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { refreshAllNodes, refreshMetadata } from '../http/nodes.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { requireSuccess } from '../security/errors.ts';
+import { delayedOfDevices } from './delayed.ts';
+import { findHistory, type History } from './history.ts';
+
+const NAMES_PENDING_MAX = 16;
+const RETAINED_LISTED_MAX = 100;
+
+export interface Assignment {
+  readonly actor: Principal;
+  readonly names: readonly string[];
+  readonly customer: string | undefined;
+  /** Without it, a device with history gets no new customer. */
+  readonly history: 'keep' | undefined;
+}
+
+interface Cancelled {
+  readonly cancelled: number;
+  readonly retainedCommands: string[];
+}
+
+export interface AssignmentResult extends Partial<Cancelled> {
+  readonly name: string;
+  readonly outcome: DeviceOutcome;
+  readonly history?: History | undefined;
+}
+
+export async function assignDevices(
+  target: AdminTarget,
+  customers: DeviceCustomers,
+  { actor, names, customer, history: choice }: Assignment,
+): Promise<AssignmentResult[]> {
+  const { hub } = target;
+  await refreshMetadata(hub);
+  const changing = names.filter(
+    (name) => hub.users.devices.added.has(name) && customers.of(name) !== customer,
+  );
+  const checked = customer === undefined || choice !== undefined ? [] : changing;
+  const histories = await findHistory(target, resourceOwner(hub.access, actor), checked);
+
+  const leaving = changing.filter((name) => !histories.has(name));
+  requireSuccess(await customers.release(actor, leaving));
+  const moving = names.filter((name) => !histories.has(name) && customers.isMoving(name));
+  const cancellations = await cancelCommands(target, moving);
+
+  const interrupted = new Set(moving.filter((name) => !cancellations.has(name)));
+  const due = names.filter((name) => !histories.has(name) && !interrupted.has(name));
+  const outcomes = requireSuccess(await customers.assign(actor, due, customer));
+  await refreshAllNodes(hub);
+  const byName = new Map(due.map((name, index) => [name, outcomes[index]!]));
+  return names.map((name) => ({
+    name,
+    outcome: byName.get(name) ?? (histories.has(name) ? 'has-history' : 'interrupted'),
+    history: histories.get(name),
+    ...cancellations.get(name),
+  }));
+}
+
+/** Leaves out the devices whose commands may still wait. */
+async function cancelCommands(
+  target: AdminTarget,
+  names: readonly string[],
+): Promise<Map<string, Cancelled>> {
+  const { hub, messaging } = target;
+  const results = new Map<string, Cancelled>();
+  if (names.length === 0) return results;
+  // No node may accept another command from the former customer.
+  await refreshAllNodes(hub);
+  // A delayed command that falls due meanwhile becomes a waiting one, so those come second.
+  const delayed = await delayedOfDevices(target, { names, action: 'cancel-commands' });
+  if (delayed === undefined) return results;
+  await mapConcurrently([...names.entries()], NAMES_PENDING_MAX, async ([index, name]) => {
+    if (messaging === undefined) return;
+    const waiting = await messaging.devices.cancel(name).catch(() => undefined);
+    const retained = await messaging.devices.retainedTopics(
+      deviceTopicsOf(hub.settings).filters('commands', name),
+    );
+    if (waiting === undefined || waiting.refused === 'unavailable' || retained === undefined) return;
+    const waitingCount = waiting.refused ? 0 : waiting.cancelled + waiting.alreadySent;
+    results.set(name, {
+      cancelled: waitingCount + delayed[index]!,
+      retainedCommands: retained.sort().slice(0, RETAINED_LISTED_MAX),
+    });
+  });
+  return results;
+}

@@ -1,0 +1,76 @@
+// Counts or cancels the delayed messages on devices' topics. Only the leader of the delay topic knows them.
+import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
+import type { DelayedMessage } from '../../../protocols/port/index.ts';
+import { DELAY_TOPIC } from '../../../protocols/records/delay-topic.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { DeviceFilters, historyFilters } from './device-filters.ts';
+
+export const DELAYED_OF_DEVICES_METHOD = 'admin/delayed-of-devices';
+const LEADER_TIMEOUT_MS = 60_000;
+const PAGE_SIZE = 1000;
+
+export interface DelayedRequest {
+  readonly names: readonly string[];
+  /** `count` covers all of a device's topics. */
+  readonly action: 'count' | 'cancel-commands';
+}
+
+/** Returns a number for each name, or undefined if the queue is unavailable or some messages may remain. */
+export async function delayedOfDevices(
+  target: AdminTarget,
+  request: DelayedRequest,
+): Promise<number[] | undefined> {
+  const { topics, cluster } = target.hub;
+  if (request.names.length === 0 || topics.get(DELAY_TOPIC) === undefined) return request.names.map(() => 0);
+  const leader = cluster.leaderOf(DELAY_TOPIC, 0);
+  if (cluster.multiNode === undefined || leader === cluster.nodeId)
+    return serveDelayedOfDevices(target, request);
+  if (leader < 0) return undefined;
+  const result = await cluster.multiNode.peers.request<DelayedRequest, number[] | undefined>(
+    leader,
+    DELAYED_OF_DEVICES_METHOD,
+    request,
+    LEADER_TIMEOUT_MS,
+  );
+  return result.failed === undefined ? result.reply : undefined;
+}
+
+export async function serveDelayedOfDevices(
+  target: AdminTarget,
+  { names, action }: DelayedRequest,
+): Promise<number[] | undefined> {
+  const { hub } = target;
+  const queue = hub.delays?.queue;
+  if (queue?.summary() === undefined) return undefined;
+  const filters =
+    action === 'count'
+      ? historyFilters(hub, names)
+      : new DeviceFilters(names, (name) => deviceTopicsOf(hub.settings).filters('commands', name));
+  const counts = new Map(names.map((name) => [name, 0]));
+  const devicesById = new Map<string, string[]>();
+  const matches = ({ id }: { readonly id: string }, message: DelayedMessage): boolean => {
+    const devices = filters.devicesOf(mqttTopicOf(target, message));
+    if (devices.length > 0) devicesById.set(id, devices);
+    return devices.length > 0;
+  };
+  let after: string | undefined;
+  do {
+    const page = await queue.list({ after, limit: PAGE_SIZE, matches }).catch(() => undefined);
+    if (page === undefined) return undefined;
+    if (action !== 'count') {
+      const outcomes = await Promise.all(page.items.map(({ id }) => queue.cancel(id).catch(() => 'failed')));
+      if (outcomes.some((outcome) => outcome !== 'cancelled' && outcome !== 'not-found')) return undefined;
+    }
+    for (const name of page.items.flatMap(({ id }) => devicesById.get(id)!))
+      counts.set(name, counts.get(name)! + 1);
+    devicesById.clear();
+    after = page.next;
+  } while (after !== undefined);
+  return [...counts.values()];
+}
+
+function mqttTopicOf({ messaging }: AdminTarget, message: DelayedMessage): string {
+  if (message.protocol === 'mqtt') return message.topic;
+  const header = message.headers.findLast(({ name }) => name.toString() === 'mqtt.topic')?.value;
+  return messaging?.mappings.ofRecord(message.topic, message.key, header ?? undefined).messageTopic ?? '';
+}

@@ -1,0 +1,86 @@
+// `polylog devices assign`.
+import type { DeviceResults } from '../../admin/security/device-logins.ts';
+import type { AdminClient } from '../admin-client.ts';
+import { CommandError } from '../command-error.ts';
+import { print } from '../subcommands.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+import { DeviceFile, updateFile } from './device-file.ts';
+import { sendDevices } from './device-requests.ts';
+import { appendHistory } from './history-file.ts';
+import { type FileOptions, namesWith, printOutcomes, rejectSkipped } from './report.ts';
+import { rejectNamesWith, requestedNames, shortList } from './requested-names.ts';
+
+export interface AssignOptions extends FileOptions {
+  readonly customer?: string;
+  readonly none?: true;
+  readonly keepHistory?: true;
+  readonly confirm?: true;
+}
+
+type Result = DeviceResults['results'][number];
+
+const REASONS = {
+  'has-history':
+    'The new customer would see earlier messages. To allow that, use --keep-history. Otherwise, give the device a new name',
+  'not-a-device': 'The user is not marked as a device. Run polylog devices mark',
+  interrupted: 'The move did not finish, so the device may have no customer. Run the same command again',
+};
+
+export async function assignDevices(
+  admin: AdminClient,
+  operands: readonly string[],
+  options: AssignOptions,
+  io: CliIo,
+): Promise<void> {
+  if (options.confirm) {
+    rejectNamesWith('--confirm', operands);
+    return confirmAssignments(admin, options, io);
+  }
+  const { customer = null, out } = options;
+  if (customer === null && !options.none)
+    throw new CommandError('Give the customer with --customer NAME, or use --none.', EXIT.usage);
+  const devices = [...(await requestedNames(operands, options, io))].map((name) => ({ name }));
+  const request = { devices, customer, history: options.keepHistory && 'keep' };
+  const results: Result[] = [];
+  const outcomes = await sendDevices(admin, 'assign', request, io, {
+    onResult: (result) => results.push(result),
+  });
+  if (options.output === 'json') await io.write(results.map((each) => `${JSON.stringify(each)}\n`).join(''));
+  else {
+    await printOutcomes('Devices assigned', outcomes, options, io);
+    const cancelled = results.reduce((sum, { cancelled = 0 }) => sum + cancelled, 0);
+    if (cancelled > 0) io.out(`Commands cancelled: ${cancelled}.\n`);
+  }
+  warnOfLeftovers(results, io);
+  const changed = namesWith(outcomes, 'changed');
+  if (changed.length > 0 && DeviceFile.exists(out, io))
+    await updateFile(out, 'the assignment is not in the history', io, (file) =>
+      appendHistory(
+        file,
+        changed.map((username) => ({ event: 'assigned', username, customer })),
+      ),
+    );
+  rejectSkipped(outcomes, REASONS, io);
+}
+
+function warnOfLeftovers(results: readonly Result[], io: CliIo): void {
+  for (const topic of results.flatMap(({ retainedCommands = [] }) => retainedCommands))
+    io.err(
+      `warning: the retained command on ${topic} still arrives. Clear it with polylog retained clear.\n`,
+    );
+  const doubtful = results.flatMap(({ name, history }) => (history === 'unknown' ? name : []));
+  if (doubtful.length > 0)
+    io.err(`warning: the hub could not finish its search for the messages of ${shortList(doubtful)}.\n`);
+}
+
+async function confirmAssignments(admin: AdminClient, options: AssignOptions, io: CliIo): Promise<void> {
+  const result = await admin.request<{ wasConfirmed: boolean }>(
+    'POST',
+    '/api/v1/device-logins:confirm-assignments',
+  );
+  print(io, options, result, () =>
+    result.wasConfirmed
+      ? 'The assignments need no confirmation.\n'
+      : 'Confirmed the assignments. Customers see their devices again.\n',
+  );
+}

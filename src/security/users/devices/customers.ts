@@ -1,0 +1,93 @@
+// Gives devices to customers, and takes them away.
+import type {
+  DeviceCustomers,
+  DeviceOutcome,
+  DeviceOutcomes,
+  Principal,
+  SecurityError,
+} from '../../../../protocols/port/index.ts';
+import type { Assignments } from './assignments.ts';
+import { type BatchParts, type Decision, writeBatch } from './batch-writer.ts';
+
+/** Counts every name that has ever had a customer. */
+const ASSIGNMENTS_MAX = 1_000_000;
+
+export class HubDeviceCustomers implements DeviceCustomers {
+  readonly #parts: BatchParts;
+  readonly #assignments: Assignments;
+
+  constructor(parts: BatchParts, assignments: Assignments) {
+    this.#parts = parts;
+    this.#assignments = assignments;
+  }
+
+  get isConfirmed(): boolean {
+    return this.#assignments.isConfirmed;
+  }
+
+  of(name: string): string | undefined {
+    return this.#assignments.entries.get(name)?.customer;
+  }
+
+  isMoving(name: string): boolean {
+    return this.#assignments.entries.get(name)?.isMoving === true;
+  }
+
+  release(actor: Principal, names: readonly string[]): DeviceOutcomes {
+    return this.#change(actor, names, (name) => {
+      const customer = this.of(name);
+      if (customer === undefined) return 'unchanged';
+      return {
+        alongside: () => [this.#assignments.put(name, { isMoving: true })],
+        action: 'device-released',
+        details: { customer },
+      };
+    });
+  }
+
+  async assign(actor: Principal, names: readonly string[], customer: string | undefined): DeviceOutcomes {
+    const { entries } = this.#assignments;
+    const newCount = customer === undefined ? 0 : names.filter((name) => !entries.has(name)).length;
+    if (newCount > 0) {
+      if (entries.size + newCount > ASSIGNMENTS_MAX)
+        return { error: 'limit', message: `At most ${ASSIGNMENTS_MAX} names can ever have a customer.` };
+      await this.#parts.requireFormat?.('customers');
+    }
+    return this.#change(actor, names, (name) => {
+      if (this.of(name) === customer && !this.isMoving(name)) return 'unchanged';
+      if (this.of(name) !== undefined) return 'interrupted';
+      return {
+        alongside: () => [this.#assignments.put(name, { customer })],
+        action: 'device-assigned',
+        details: { customer: customer ?? null },
+      };
+    });
+  }
+
+  async confirm(actor: Principal): Promise<SecurityError | undefined> {
+    if (this.isConfirmed) return undefined;
+    const error = await this.#assignments.confirm();
+    if (error === undefined) this.#parts.audit.changed(actor, 'assignments-confirmed', {});
+    return error;
+  }
+
+  /** Writes the user unchanged, so that a concurrent removal or assignment conflicts. */
+  #change(
+    actor: Principal,
+    names: readonly string[],
+    decide: (name: string) => DeviceOutcome | Omit<Exclude<Decision, string>, 'entry'>,
+  ): DeviceOutcomes {
+    const { directory, stored } = this.#parts;
+    return writeBatch(this.#parts, {
+      actor,
+      items: names.map((name) => ({ name })),
+      decide: ({ name }) => {
+        if (directory.devices.removed.has(name)) return 'removed';
+        if (!directory.devices.added.has(name))
+          return directory.users.has(name) ? 'not-a-device' : 'not-found';
+        const decision = decide(name);
+        return typeof decision === 'string' ? decision : { ...decision, entry: stored.entries.get(name) };
+      },
+    });
+  }
+}
