@@ -20,3 +20,11 @@ export function offsetBefore(partition: Partition, endOffset: number, count: num
     if (lost.endOffset > offset) offset -= Math.max(0, Math.min(lost.endOffset, endOffset) - lost.offset);
   return Math.max(offset, partition.logStartOffset);
 }
+
+/** The offset up to which {@link lagFrom} counts `count`, or the high watermark if there are fewer. */
+export function offsetAfter(partition: Partition, start: number, count: number): number {
+  let offset = start + count;
+  for (const lost of partition.lostRanges ?? [])
+    if (lost.offset <= offset) offset += Math.max(0, lost.endOffset - Math.max(lost.offset, start));
+  return Math.min(offset, partition.highWatermark);
+}

@@ -1,5 +1,6 @@
 // Parses and resolves offset reset targets: `earliest`, `latest`, `offset:N`, `time:T` and `shift:N`.
 import type { Partition } from '../../../protocols/port/index.ts';
+import { offsetAfter, offsetBefore } from '../../../protocols/records/lag.ts';
 import type { InvalidTime } from '../../../storage/base/time-spec.ts';
 import { AdminError } from '../http/errors.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
@@ -54,7 +55,9 @@ export async function targetOffset(
     case 'offset':
       return clamp(partition, target.count);
     case 'shift':
-      return committed === undefined ? undefined : clamp(partition, committed + target.count);
+      return committed === undefined
+        ? undefined
+        : clamp(partition, shifted(partition, committed, target.count));
     case 'time': {
       const record = await partition.offsetForTime(target.timestampMs, 'highWatermark', 'replay');
       return record?.offset ?? partition.highWatermark;
@@ -62,6 +65,11 @@ export async function targetOffset(
     default:
       throw new TypeError(`unknown target ${target satisfies never}`);
   }
+}
+
+/** Counts as the lag does, so the offsets that a restore has skipped use up none of the shift. */
+function shifted(partition: Partition, offset: number, count: number): number {
+  return count < 0 ? offsetBefore(partition, offset, -count) : offsetAfter(partition, offset, count);
 }
 
 function clamp({ logStartOffset, highWatermark }: Partition, offset: number): number {

@@ -138,6 +138,11 @@ it('leaves the gap out of lags, queues and the newest records', async () => {
   await restored.restart();
   expect(await counts()).toEqual([3, 3, 3]);
   expect(await valuesFrom(restored, -2)).toEqual(['two', 'three']);
+  const lagAfter = async (shift: number) => {
+    await polylog(restored.hub, `groups reset behind --to shift:${shift}`);
+    return (await counts())[0];
+  };
+  expect([await lagAfter(3), await lagAfter(-3), await lagAfter(1)]).toEqual([0, 3, 2]);
   const door = await connect(restored.hub.mqttPort, session);
   for (const payload of ['one', 'two', 'three']) expect(String((await message(door)).payload)).toBe(payload);
   await leave(door);

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { lagFrom, offsetBefore } from '../../../protocols/records/lag.ts';
+import { lagFrom, offsetAfter, offsetBefore } from '../../../protocols/records/lag.ts';
 import { defaultSkip, SKIPPED_OFFSETS_MAX, WriteRate } from '../../../src/backup/skipped-offsets.ts';
 
 const [MINUTE, HOUR, DAY] = [60_000, 3_600_000, 86_400_000];
@@ -56,4 +56,16 @@ it('counts back across gaps', () => {
       expect(lagFrom(partition, offsetBefore(partition, end, count), end)).toBe(
         Math.min(count, lagFrom(partition, 0, end)),
       );
+});
+
+it('counts forward across gaps, and never stops in one', () => {
+  const lostRanges = [
+    { offset: 10, endOffset: 1000 },
+    { offset: 1005, endOffset: 2000 },
+  ];
+  const partition = { logStartOffset: 2, highWatermark: 2002, lostRanges };
+  const after = (start: number) => [0, 1, 2, 7, 99].map((count) => offsetAfter(partition, start, count));
+  expect(after(8)).toEqual([8, 9, 1000, 2000, 2002]);
+  expect(after(500)).toEqual([1000, 1001, 1002, 2002, 2002]);
+  expect(after(2000)).toEqual([2000, 2001, 2002, 2002, 2002]);
 });
