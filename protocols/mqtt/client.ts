@@ -61,7 +61,6 @@ export interface Context {
   readonly expiredByDefault: RecentDevices;
   readonly forecasts: Forecasts;
   readonly outcomes: Outcomes;
-  /** @internal */
   readonly addresses: AddressWatch;
   readonly ended: EndedSessions;
   readonly directory: DeviceDirectory;

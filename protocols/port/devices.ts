@@ -158,7 +158,7 @@ export type Cancellation =
       readonly isAtLimit?: boolean;
     };
 
-/** A stored command that cannot reach the device that it names. @internal */
+/** A stored command that cannot reach the device that it names. */
 export interface WrongAddress {
   /** A gateway may still receive a command to an `unknown` name. */
   readonly reason: 'wrong-key' | 'removed' | 'unknown';
@@ -245,12 +245,12 @@ export interface MqttDeviceAdmin {
   read(clientId: string): Promise<DeviceDetail | undefined>;
   /**
    * Whether a stored session subscribes to a command's topic, but no longer waits for it. Any receipt of the session for
-   * it has then been written. Rejects if the session cannot be read. @internal
+   * it has then been written. Rejects if the session cannot be read.
    */
   isPast(clientId: string, command: Omit<PlainCommand, 'stamp'>): Promise<boolean>;
   /** The recent denials of a client ID on the nodes that answer. */
   denials(clientId: string): Promise<Denial[]>;
-  /** The wrong addresses of the last hour in the partitions that this node leads, newest first. @internal */
+  /** The wrong addresses of the last hour in the partitions that this node leads, newest first. */
   wrongAddresses(): readonly WrongAddress[];
   /** The client IDs of this node's offline sessions that retention has overtaken. */
   overtaken(): Promise<string[]>;
