@@ -148,8 +148,9 @@ export class StoreMaintenance {
   async #freeSpared(): Promise<void> {
     const { logDirs, backlogs } = this.#store;
     for (const dir of backlogs.guard?.isInUse ? logDirs.list() : []) {
-      const missingBytes = () => this.#missingBytes(dir);
-      if ((await missingBytes()) > 0)
+      // Callers share a measurement, and the one in progress may have begun before another node's deletion.
+      const missingBytes = () => logDirs.space(dir.config.name).then(() => this.#missingBytes(dir));
+      if ((await this.#missingBytes(dir)) > 0)
         await this.#giveUpSpared({ logs: this.#logsIn(dir, this.#logs()), limit: 'disk', missingBytes });
     }
   }

@@ -20,6 +20,7 @@ const CONDITIONS: Record<string, string> = {
   'bridge-filter-refused': 'The remote broker refuses a subscription',
   'bridge-held':
     'The remote broker refuses every message, for example because a write rule is missing, or the link keeps cutting an upload',
+  'bridge-overtaken': 'Deleted records may have held messages for a bridge that is still disconnected',
   'bridge-retrying': 'The remote broker refuses a message for now, or does not acknowledge it',
   'bridge-taken-over': "Another client has connected with a bridge's client ID three times in ten minutes",
   'certificate-expired': "A listener's certificate has expired",

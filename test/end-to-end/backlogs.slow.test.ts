@@ -137,6 +137,34 @@ describe('a bridge', () => {
     expect(logOf(centre.hub).highWatermark).toBe(100);
     await untilStart(node.hub, 100);
   });
+
+  test('keeps QoS 0 readings with store_and_forward, and none without it', async () => {
+    const kept = bridgeTo(1, 'out = ["plant/#"]\nstore_and_forward = true');
+    const node = await startNode(kept + bridgeTo(1, 'out = ["yard/#"]').replace('"up"', '"live"'));
+    const client = await mqttJsOn(node.hub.mqttPort, 5);
+    for (const topic of ['plant/a', 'yard/a']) for (const value of VALUES) client.publish(topic, value);
+    await client.endAsync();
+    await eventually(() => expect(logOf(node.hub, 'yard').highWatermark).toBe(100));
+    node.clock.skip(8 * DAY_MS);
+    await untilStart(node.hub, 100, 'yard');
+    await untilListed(node.hub, /held for bridge ..up..: 100,/);
+  });
+
+  test('that has lost messages is listed across a restart, until it connects', async () => {
+    const limit = '[topics.config]\n"retention.ms" = "7d"\n';
+    const unaffected = bridgeTo(1, 'out = ["yard/#"]').replace('"up"', '"idle"');
+    const node = await startNode(limit + unaffected + bridgeTo(1, 'out = ["plant/#"]'));
+    await publishReadings(node.hub, 'plant/a');
+    node.clock.skip(8 * DAY_MS);
+    await untilStart(node.hub, 100);
+    await node.restart();
+    await untilListed(node.hub, /bridge ..up.. may have lost messages/);
+    expect(await problemsOf(node.hub)).not.toMatch(/sessions-overtaken|idle.. may have lost/);
+    const centre = await startNode();
+    await node.restart(limit + bridgeTo(centre.hub.mqttPort, 'out = ["plant/#"]'));
+    await reaches(node.hub, { state: 'connected', queued: 0, sent: 0 });
+    await eventually(async () => expect(await problemsOf(node.hub)).not.toContain('bridge-overtaken'));
+  });
 });
 
 describe('when space is short', () => {
@@ -201,6 +229,33 @@ describe('when space is short', () => {
     expect(metrics).toMatch(/backlog_spared_bytes [1-9]/);
     endpoint.answer = () => 200;
     await untilView(hub.broker, 'out', { written: 2, lost: 2 });
+  });
+
+  test('a measurement from before another node has freed space deletes nothing', async () => {
+    const endpoint = await startTarget();
+    const { hub, path } = await startNode(TOPICS + sinkToml('out', endpoint.url, '["a", "b"]'));
+    await holdFour(hub);
+    await untilListed(hub, /held for sink ..out..: 4,/);
+    const giveUp = vi.spyOn(hub.broker.backlogs!, 'giveUp');
+    const hasDeleted = new Promise((resolve) =>
+      giveUp.mockImplementationOnce(async (shortage) => {
+        const finishMeasurement = await new Promise((onStarted) => {
+          vi.mocked(nodeFileSystem.totalBytes).mockImplementationOnce(() => new Promise(onStarted));
+          vi.mocked(nodeFileSystem.freeBytes).mockResolvedValue(300 * MIB);
+          void problemsOf(hub);
+        });
+        vi.mocked(nodeFileSystem.freeBytes).mockResolvedValue(900 * MIB);
+        const missingBytes = () => {
+          finishMeasurement(1024 * MIB);
+          return shortage.missingBytes();
+        };
+        const result = await giveUp.call(hub.broker.backlogs, { ...shortage, missingBytes });
+        resolve(result);
+        return result;
+      }),
+    );
+    limitDisk(path, 3.5);
+    expect(await hasDeleted).toBe(false);
   });
 
   test.each([
@@ -268,4 +323,8 @@ test('a cluster spares the messages of a bridge that another node runs', async (
     const views = await Promise.all(cluster.nodes.map(({ broker }) => broker.backlogs!.list()));
     expect(views.flat().reduce((sum, view) => sum + view.spared, 0)).toBe(3);
   });
+  const problems = () => problemsOf(cluster.nodes.find((node) => node !== owner)!);
+  expect(await problems()).not.toContain('bridge-overtaken');
+  await cluster.leaderOf('a').broker.hub.topics.partition('a', 0)!.deleteRecords(1);
+  await eventually(async () => expect(await problems()).toMatch(/bridge ..up.. may have lost messages/));
 });

@@ -1,7 +1,6 @@
 // Finds the offline sessions that have lost messages to retention, or may have. It works only when asked.
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
-import { isBridgeSession } from '../../mapping/bridge-names.ts';
 import type { Context } from '../client.ts';
 import { isUnused } from '../state-records/session-records.ts';
 
@@ -41,13 +40,13 @@ export class OvertakenSessions {
 
   /** Never rejects. An unreadable session is left out, and its own page reports the error. */
   async #search(): Promise<void> {
-    const { hub, sessions, options } = this.#context;
+    const { hub, sessions } = this.#context;
     const startMs = hub.clock.monotonic();
     this.#pauseEndMs = Number.POSITIVE_INFINITY;
     for (const clientId of [...sessions.clientIds()]) {
       await yieldIfDue('queries');
       const version = this.#versionOf(clientId);
-      if (version === undefined || isBridgeSession(options.bridges, clientId)) continue;
+      if (version === undefined) continue;
       if (await this.#isOvertaken(clientId).catch(() => false)) this.#found.set(clientId, version);
       else this.#found.delete(clientId);
     }

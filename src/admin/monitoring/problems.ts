@@ -725,7 +725,15 @@ function* droppedMessages({ lastMinute }: CheckContext): Generator<Problem> {
 }
 
 async function* overtakenSessions({ target, lastMinute }: CheckContext): AsyncGenerator<Problem> {
-  const offline = (await target.messaging?.devices.overtaken()) ?? [];
+  const overtaken = new Set(await target.messaging?.devices.overtaken());
+  for (const { name, session } of overtaken.size === 0 ? [] : await target.messaging!.bridges.list())
+    if (overtaken.delete(session))
+      yield warning(
+        'bridge-overtaken',
+        `bridge "${name}" may have lost messages to retention or a limit. To count them, run: polylog sessions show '${session}'`,
+        pageLink('mqtt', { tab: 'bridges' }),
+      );
+  const offline = [...overtaken];
   if (offline.length === 0 && !lastMinute.some(({ unknownLosses }) => unknownLosses > 0)) return;
   const message =
     offline.length === 0

@@ -259,8 +259,7 @@ export class Backlogs implements BacklogGuard, Service {
         const total = (this.#givenUp.get(forwarderKey(forwarder))?.count ?? 0) + count;
         this.#givenUp.set(forwarderKey(forwarder), { kind, name, count: total, atMs: clock.monotonic() });
         logger.warn('backlog-given-up', {
-          kind,
-          name,
+          [kind]: name,
           topic: partition.topic,
           partition: partition.partition,
           count,
