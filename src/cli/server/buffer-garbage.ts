@@ -6,7 +6,11 @@
 import { setFlagsFromString } from 'node:v8';
 import { scaleToMemory } from '../../../storage/base/memory-scale.ts';
 
-const FULL_CAPACITY_MIB = 8;
+/**
+ * Dead buffers also use up the headroom of `old-generation.ts`. Four times this value must stay well below that, or a
+ * full collection comes first, which costs many times as much.
+ */
+const FULL_CAPACITY_MIB = 4;
 /** One surviving buffer keeps its whole pool alive, and recent Node versions have raised the size to 64 KiB. */
 const POOL_BYTES = 8 * 1024;
 

@@ -2,8 +2,9 @@ import { pathToFileURL } from 'node:url';
 import { expect, it } from 'vitest';
 import { run } from '../../../helpers/child.ts';
 
-/** The threshold is 32 MiB, but fixed at 64 MiB since V8 14. */
-const PEAK_MIB_MAX = Number.parseInt(process.versions.v8, 10) >= 14 ? 80 : 48;
+const V8_VERSION = Number.parseInt(process.versions.v8, 10);
+/** The threshold is 16 MiB in V8 13, below the old generation's headroom. It is 32 MiB before, and 64 MiB after. */
+const PEAK_MIB_MAX = V8_VERSION === 13 ? 24 : V8_VERSION < 13 ? 48 : 80;
 
 it(`frees dead buffers before they take ${PEAK_MIB_MAX} MiB`, async () => {
   const script = `
