@@ -5,6 +5,9 @@
 //
 // The frame is scanned before decoding, to bound the output and to check its end mark. Clients from
 // before KIP-57 hashed the magic into the header checksum, which is corrected in a copy.
+//
+// The decoder zeroes a buffer of the declared block size, and Go's clients declare 4 MiB for every batch. Their short
+// blocks are therefore measured, and a copy declares the smallest size that fits.
 
 import { runLongJob } from '../../../storage/base/thread-pool.ts';
 import { Codec } from './codec.ts';
@@ -29,6 +32,10 @@ const CONTENT_CHECKSUM_BIT = 0x04;
 /** The reserved bit and the dictionary id bit of the FLG byte. Kafka uses neither. */
 const UNSUPPORTED_BITS = 0x03;
 const UNCOMPRESSED_BIT = 0x8000_0000;
+const BLOCK_CODE_MASK = 0x70;
+const BLOCK_CODE_MIN = 4;
+/** Measuring a longer block takes more time than zeroing the largest buffer. */
+const MEASURED_BYTES_MAX = 128 * 1024;
 
 interface Frame {
   readonly headerChecksumAt: number;
@@ -43,9 +50,9 @@ export function decompressLz4(
   gate: DecompressionGate,
 ): Buffer | Promise<Buffer> {
   const frame = readFrameHeader(section);
-  const outputBytes = outputUpperBound(section, frame, outputBytesMax);
+  const { outputBytes, largestBlockBytes } = scanBlocks(section, frame, outputBytesMax);
   checkOutputBytes(outputBytes, outputBytesMax);
-  const input = fixHeaderChecksum(section, frame);
+  const input = fixHeader(section, frame, largestBlockBytes);
   return gate.run(outputBytes, () =>
     LZ4.run((native) =>
       outputBytes > SYNC_OUTPUT_BYTES_MAX
@@ -63,21 +70,31 @@ function readFrameHeader(section: Buffer): Frame {
   if ((flags & VERSION_MASK) !== VERSION_1 || (flags & UNSUPPORTED_BITS) !== 0) {
     throw invalidRecord(`Unsupported lz4 frame flags ${flags}`);
   }
-  const blockBytesCode = (section[BD_AT]! >> 4) & 0x07;
-  if (blockBytesCode < 4) throw invalidRecord(`Invalid lz4 block size code ${blockBytesCode}`);
+  const blockBytesCode = (section[BD_AT]! & BLOCK_CODE_MASK) >> 4;
+  if (blockBytesCode < BLOCK_CODE_MIN) throw invalidRecord(`Invalid lz4 block size code ${blockBytesCode}`);
   const headerChecksumAt =
     FLG_AT + DESCRIPTOR_BYTES + ((flags & CONTENT_SIZE_BIT) === 0 ? 0 : CONTENT_SIZE_BYTES);
-  // Codes 4 to 7: 64 KiB, 256 KiB, 1 MiB, 4 MiB.
   return {
     headerChecksumAt,
     blocksStart: headerChecksumAt + 1,
-    blockBytesMax: 2 ** (8 + 2 * blockBytesCode),
+    blockBytesMax: blockBytesOf(blockBytesCode),
     flags,
   };
 }
 
-/** Returns an upper bound on the output. A block is measured exactly only if its worst case exceeds the limit. */
-function outputUpperBound(section: Buffer, frame: Frame, outputBytesMax: number): number {
+/** Codes 4 to 7: 64 KiB, 256 KiB, 1 MiB, 4 MiB. */
+function blockBytesOf(code: number): number {
+  return 2 ** (8 + 2 * code);
+}
+
+/** Returns upper bounds on the output, and on any block before or after decoding. */
+function scanBlocks(
+  section: Buffer,
+  frame: Frame,
+  outputBytesMax: number,
+): { readonly outputBytes: number; readonly largestBlockBytes: number } {
+  const mayShrink = frame.blockBytesMax > blockBytesOf(BLOCK_CODE_MIN);
+  let largestBlockBytes = 0;
   const checksumBytes = (frame.flags & BLOCK_CHECKSUM_BIT) === 0 ? 0 : CHECKSUM_BYTES;
   let outputBytes = 0;
   let position = frame.blocksStart;
@@ -90,20 +107,21 @@ function outputUpperBound(section: Buffer, frame: Frame, outputBytesMax: number)
     const byteLength = isUncompressed ? blockHeader - UNCOMPRESSED_BIT : blockHeader;
     if (byteLength + checksumBytes > section.length - position)
       throw invalidRecord(`Truncated lz4 block of ${byteLength} bytes`);
-    if (isUncompressed) outputBytes += byteLength;
-    else {
+    let blockBytes = byteLength;
+    if (!isUncompressed) {
       // LZ4 expands by a factor of at most 255.
       const worstCaseBytes = Math.min(frame.blockBytesMax, byteLength * 255);
-      outputBytes +=
-        outputBytes + worstCaseBytes <= outputBytesMax
-          ? worstCaseBytes
-          : blockOutputBytes(section, position, position + byteLength);
+      const isMeasured =
+        outputBytes + worstCaseBytes > outputBytesMax || (mayShrink && byteLength <= MEASURED_BYTES_MAX);
+      blockBytes = isMeasured ? blockOutputBytes(section, position, position + byteLength) : worstCaseBytes;
     }
+    outputBytes += blockBytes;
+    largestBlockBytes = Math.max(largestBlockBytes, blockBytes, byteLength);
     position += byteLength + checksumBytes;
   }
   if ((frame.flags & CONTENT_CHECKSUM_BIT) !== 0) position += CHECKSUM_BYTES;
   if (position !== section.length) throw invalidRecord('The lz4 frame length does not match the batch');
-  return outputBytes;
+  return { outputBytes, largestBlockBytes };
 }
 
 /**
@@ -132,14 +150,17 @@ function blockOutputBytes(section: Buffer, start: number, end: number): number {
   return outputBytes;
 }
 
-function fixHeaderChecksum(section: Buffer, frame: Frame): Buffer {
-  const position = frame.headerChecksumAt;
-  const actual = section[position]!;
-  const expected = (xxh32(section, FLG_AT, position) >>> 8) & 0xff;
-  if (actual === expected) return section;
-  const legacyChecksum = (xxh32(section, 0, position) >>> 8) & 0xff;
-  if (actual !== legacyChecksum) throw invalidRecord('Invalid lz4 header checksum');
+function fixHeader(section: Buffer, frame: Frame, largestBlockBytes: number): Buffer {
+  const checksumAt = frame.headerChecksumAt;
+  const checksumOf = (bytes: Buffer, start: number): number => (xxh32(bytes, start, checksumAt) >>> 8) & 0xff;
+  const isStandard = section[checksumAt] === checksumOf(section, FLG_AT);
+  if (!isStandard && section[checksumAt] !== checksumOf(section, 0))
+    throw invalidRecord('Invalid lz4 header checksum');
+  let code = BLOCK_CODE_MIN;
+  while (blockBytesOf(code) < Math.min(largestBlockBytes, frame.blockBytesMax)) code++;
+  if (isStandard && blockBytesOf(code) === frame.blockBytesMax) return section;
   const patched = Buffer.from(section);
-  patched[position] = expected;
+  patched[BD_AT] = (section[BD_AT]! & ~BLOCK_CODE_MASK) | (code << 4);
+  patched[checksumAt] = checksumOf(patched, FLG_AT);
   return patched;
 }

@@ -5,7 +5,7 @@ import { gzipSync } from 'node:zlib';
 import { Encoder } from '@toondepauw/node-zstd';
 import { compressFrameSync } from 'lz4-napi';
 import { compressSync } from 'snappy';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { COMPRESSION, decompress } from '../../../../protocols/kafka/records/compression.ts';
 import { RecordsError } from '../../../../protocols/kafka/records/errors.ts';
 import { xxh32 } from '../../../../protocols/kafka/records/xxh32.ts';
@@ -25,6 +25,11 @@ const CODECS = [
     compress: (data: Buffer) => compressFrameSync(data, { blockChecksums: true, contentChecksum: true }),
   },
   { name: 'lz4 as before KIP-57', code: COMPRESSION.lz4, compress: legacyLz4 },
+  {
+    name: 'lz4 that declares blocks of 4 MiB',
+    code: COMPRESSION.lz4,
+    compress: (data: Buffer) => declaring(7, compressFrameSync(data)),
+  },
   { name: 'zstd', code: COMPRESSION.zstd, compress: (data: Buffer) => new Encoder(3).encodeSync(data) },
 ] as const;
 
@@ -134,6 +139,35 @@ describe('lz4', () => {
     expect(await errorOf(COMPRESSION.lz4, compressed, data.length - 1)).toBe('too-large');
   });
 
+  it.each([64 * KIBIBYTE, 256 * KIBIBYTE, MEBIBYTE].flatMap((bytes) => [bytes, bytes + 1]))(
+    'reserves only the %d bytes that a short block of a 4 MiB frame holds',
+    async (byteLength) => {
+      const data = Buffer.alloc(byteLength, TEXT);
+      const frame = declaring(7, compressFrameSync(data));
+      const original = Buffer.from(frame);
+      const run = vi.fn((_outputBytes, decode) => decode());
+      expect((await decompress(COMPRESSION.lz4, frame, 64 * MEBIBYTE, { run })).equals(data)).toBe(true);
+      expect(run.mock.calls[0]![0]).toBe(byteLength);
+      expect(frame.equals(original)).toBe(true);
+    },
+  );
+
+  it('decodes a linked block that refers to its predecessor', async () => {
+    const block = (...bytes: number[]) => [bytes.length, 0, 0, 0, ...bytes];
+    const header = [0x04, 0x22, 0x4d, 0x18, 0x40, 0, 0];
+    const blocks = [
+      ...block(0x40, ...Buffer.from('abcd')),
+      ...block(0x04, 4, 0, 0x50, ...Buffer.from('vwxyz')),
+    ];
+    const frame = declaring(7, Buffer.from([...header, ...blocks, ...block()]));
+    expect(`${await decompress(COMPRESSION.lz4, frame, LIMIT)}`).toBe('abcdabcdabcdvwxyz');
+  });
+
+  it('rejects a block above the declared size', async () => {
+    const frame = declaring(5, compressFrameSync(Buffer.alloc(MEBIBYTE, TEXT)));
+    expect(await errorOf(COMPRESSION.lz4, frame, LIMIT)).toBe('invalid-record');
+  });
+
   it('requires the end mark', async () => {
     const frame = compressFrameSync(TEXT);
     expect(await errorOf(COMPRESSION.lz4, frame.subarray(0, -4), LIMIT)).toBe('invalid-record');
@@ -183,6 +217,13 @@ function xerial(data: Buffer): Buffer {
     parts.push(length, block);
   }
   return Buffer.concat(parts);
+}
+
+/** Sets the block size code of a frame without a content size. */
+function declaring(code: number, frame: Buffer): Buffer {
+  frame[5] = code << 4;
+  frame[6] = (xxh32(frame, 4, 6) >>> 8) & 0xff;
+  return frame;
 }
 
 /** A frame whose header checksum covers the magic too. */
