@@ -22,6 +22,7 @@ import {
 } from '../configs/resources.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { DescribeConfigsRequest, DescribeConfigsResponse } from '../messages/describe-configs.ts';
+import { describeConcurrently } from '../requests/describe-each.ts';
 
 /** Bounds the response, which can be a thousand times larger than the request. */
 const RESOURCES_MAX = 10_000;
@@ -43,17 +44,17 @@ export const describeConfigs = defineApi({
     const distinctResources = new Map(
       request.resources.map((resource) => [`${resource.resourceType}/${resource.resourceName}`, resource]),
     );
-    const results: ResourceResult[] = [];
-    for (const resource of distinctResources.values()) {
-      results.push(
-        results.length < RESOURCES_MAX
-          ? await describeResource(request, call, resource)
+    const results = await describeConcurrently(
+      call,
+      [...distinctResources.values()].entries(),
+      async ([index, resource]) =>
+        index < RESOURCES_MAX
+          ? describeResource(request, call, resource)
           : failure(resource, {
               code: ERROR_CODES.INVALID_REQUEST,
               message: `A request can describe at most ${RESOURCES_MAX} resources.`,
             }),
-      );
-    }
+    );
     return { results };
   },
 });

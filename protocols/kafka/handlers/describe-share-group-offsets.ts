@@ -6,6 +6,7 @@ import {
   DescribeShareGroupOffsetsRequest,
   DescribeShareGroupOffsetsResponse,
 } from '../messages/describe-share-group-offsets.ts';
+import { describeConcurrently } from '../requests/describe-each.ts';
 import { GROUP_DENIED, NO_FAILURE, queueFailure, TOPIC_DENIED } from '../shares/errors.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
 
@@ -20,12 +21,8 @@ export const describeShareGroupOffsets = defineApi({
   request: DescribeShareGroupOffsetsRequest,
   response: DescribeShareGroupOffsetsResponse,
   async handle(request, call): Promise<DescribeShareGroupOffsetsResponse> {
-    const groups: Group[] = [];
-    for (const group of new Map(request.groups.map((each) => [each.groupId, each])).values()) {
-      groups.push(await describeGroup(call, group));
-      await call.resources.yieldIfDue();
-    }
-    return { groups };
+    const distinct = new Map(request.groups.map((each) => [each.groupId, each])).values();
+    return { groups: await describeConcurrently(call, distinct, (group) => describeGroup(call, group)) };
   },
 });
 

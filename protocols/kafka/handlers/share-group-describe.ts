@@ -3,6 +3,7 @@ import type { QueueMemberView } from '../../port/index.ts';
 import { allows, authorize, type Call, defineApi } from '../api.ts';
 import { ShareGroupDescribeRequest, ShareGroupDescribeResponse } from '../messages/share-group-describe.ts';
 import { groupOperations, OPERATIONS_UNKNOWN } from '../requests/authorized-operations.ts';
+import { describeConcurrently } from '../requests/describe-each.ts';
 import { type Failure, GROUP_DENIED, NO_FAILURE, queueFailure, TOPIC_DENIED } from '../shares/errors.ts';
 
 type Group = ShareGroupDescribeResponse['groups'][number];
@@ -15,11 +16,9 @@ export const shareGroupDescribe = defineApi({
   request: ShareGroupDescribeRequest,
   response: ShareGroupDescribeResponse,
   async handle(request, call): Promise<ShareGroupDescribeResponse> {
-    const groups: Group[] = [];
-    for (const groupId of new Set(request.groupIds)) {
-      groups.push(await describeGroup(call, groupId, request.includeAuthorizedOperations));
-      await call.resources.yieldIfDue();
-    }
+    const groups = await describeConcurrently(call, new Set(request.groupIds), (groupId) =>
+      describeGroup(call, groupId, request.includeAuthorizedOperations),
+    );
     return { groups };
   },
 });

@@ -1,6 +1,6 @@
 // Metadata, CreateTopics, DeleteTopics, ListOffsets, FindCoordinator, DescribeCluster, InitProducerId over a socket.
 
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
 import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
@@ -291,6 +291,42 @@ describe('DeleteTopics', () => {
     expect(responses[0]?.errorCode).toBe(ERROR_CODES.INVALID_REQUEST);
   });
 });
+
+const GROUP_IDS = Array.from({ length: 20 }, (_, index) => `group-${index}`);
+const GROUP_RESOURCE = 32;
+
+test.each([
+  ['shareGroupDescribe', { groupIds: GROUP_IDS, includeAuthorizedOperations: false }],
+  ['describeShareGroupOffsets', { groups: GROUP_IDS.map((groupId) => ({ groupId, topics: null })) }],
+  [
+    'describeConfigs',
+    {
+      resources: GROUP_IDS.map((resourceName) => ({
+        resourceType: GROUP_RESOURCE,
+        resourceName,
+        configurationKeys: null,
+      })),
+      includeSynonyms: false,
+    },
+  ],
+] as const)(
+  '%s asks for 16 groups at a time, and answers in the order of the request',
+  async (name, request) => {
+    const waiting: (() => void)[] = [];
+    const unknown = { error: 'unknown-queue', message: 'unknown' };
+    const ask = vi
+      .spyOn(kafka.hub.queues, 'ask')
+      .mockImplementation(() => new Promise((resolve) => waiting.push(() => resolve(unknown))));
+    onTestFinished(() => ask.mockRestore());
+    const response = (await kafka.connect()).request(api[name], 1, request);
+    for (const count of [16, 4]) {
+      await expect.poll(() => waiting.length).toBe(count);
+      for (const answer of waiting.splice(0).reverse()) answer();
+    }
+    const { groups, results } = await response;
+    expect((groups ?? results).map((each) => each.groupId ?? each.resourceName)).toEqual(GROUP_IDS);
+  },
+);
 
 describe('ListOffsets', () => {
   const T = 1_700_000_000_000;
