@@ -87,7 +87,8 @@ export class BufferPool {
     const sizeClass = this.#classFor(buffer.length);
     if (sizeClass?.size !== buffer.length) return;
     if (OVERWRITES_RELEASED) {
-      assert(!sizeClass.free.includes(buffer), 'a buffer is released only once');
+      const isFree = sizeClass.free.some((free) => free.buffer === buffer.buffer);
+      assert(!isFree, 'a buffer is released only once');
       buffer.fill(OVERWRITE_BYTE);
     }
     if (this.#isClosed || !this.#evictFor(sizeClass)) return;

@@ -58,7 +58,7 @@ it('overwrites a released buffer in tests, and refuses a second release', () => 
   const buffer = pool.take(4 * KIB).fill('secret');
   pool.release(buffer);
   expect(new Set(buffer).size).toBe(1);
-  expect(() => pool.release(buffer)).toThrow('released only once');
+  expect(() => pool.release(Buffer.from(buffer.buffer))).toThrow('released only once');
 });
 
 it('frees what a sweep interval has not needed, and keeps no timer once it is empty', () => {
