@@ -72,7 +72,11 @@ export class PolylogConfigError extends Error {
   readonly issues: readonly ConfigIssue[];
 
   constructor(issues: readonly ConfigIssue[]) {
-    super(issues.map(({ key, message }) => `${key}: ${message}`).join('\n'));
+    super(
+      issues
+        .map((issue) => (issue.key === '' ? formatIssue(issue) : `${issue.key}: ${issue.message}`))
+        .join('\n'),
+    );
     this.name = 'PolylogConfigError';
     this.issues = issues;
   }
@@ -93,7 +97,8 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
   const { readConfig } = await import('./config/load.ts');
   const { Configuration } = await import('./config/configuration.ts');
   // Going through TOML gives the same validation and messages as a configuration file.
-  const loadOptions = { file: 'options', environment: {}, settings: [], workingDirectory, isEmbedded: true };
+  const environment = { POLYLOG_CONFIG_DIR: process.env['POLYLOG_CONFIG_DIR'] };
+  const loadOptions = { file: 'options', environment, settings: [], workingDirectory, isEmbedded: true };
   const result = readConfig(stringify(withoutUndefined(config)), loadOptions);
   if (result.config === undefined) throw new PolylogConfigError(result.issues);
   for (const warning of result.config.warnings) {

@@ -2,7 +2,27 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { type Polylog, type PolylogConfig, type PolylogOptions, startPolylog } from './polylog.ts';
+import { generateDevicePassword } from './config/definitions/generated-passwords.ts';
+import { portOf } from './embedded/port.ts';
+import { type Polylog, type PolylogOptions, startPolylog } from './polylog.ts';
+import { fileValues, fleetValues, testConfig } from './testing/config.ts';
+import { addDevices } from './testing/devices.ts';
+import { withTestKey } from './testing/tokens.ts';
+
+export interface TestPolylogOptions extends Omit<PolylogOptions, 'workingDirectory'> {
+  /** Adds these devices. Without `configFile`, the hub has the settings of `polylog init --fleet`, and accepts tokens. */
+  readonly fleet?: {
+    /** Devices without a customer. */
+    readonly devices?: readonly string[];
+    /** The devices of each customer. */
+    readonly customers?: Readonly<Record<string, readonly string[]>>;
+  };
+  /**
+   * A hub's `polylog.toml`, to which `config` is added. Its listeners get free loopback ports and no TLS. Its
+   * directories, cluster, backups, bridges, sinks, login service and JWT keys are not used.
+   */
+  readonly configFile?: string;
+}
 
 export interface TestPolylog extends Polylog {
   /** The temporary directory, which `close` removes. */
@@ -13,24 +33,21 @@ export interface TestPolylog extends Polylog {
   readonly mqttUrl: string;
   /** The admin API and the dashboard, such as `http://127.0.0.1:40002`. */
   readonly adminUrl: string;
+  /** The password of every user and device from `fleet` and `configFile`, such as `admin` and `backend`. */
+  readonly password: string;
+  /** Signs a JWT that the hub accepts for an hour, such as `token({ sub: 'ann', customer: 'acme' })`. */
+  token(claims: Readonly<Record<string, unknown>>): Promise<string>;
 }
-
-const LISTENERS = (['kafka', 'mqtt', 'http'] as const).map((protocol) => {
-  return { name: protocol, protocol, bind: '127.0.0.1:0' };
-});
 
 /**
  * Starts a hub in a new temporary directory, with the listeners `kafka`, `mqtt` and `http` on free loopback ports unless
  * `config.listener` is set. Relative paths in `config` are resolved in that directory.
- * @throws as {@link startPolylog} does
+ * @throws as {@link startPolylog} does, or RangeError if a device or customer is refused
  */
-export async function startTestPolylog(
-  options: Omit<PolylogOptions, 'workingDirectory'> = {},
-): Promise<TestPolylog> {
-  const config = withTestDefaults(options.config ?? {});
+export async function startTestPolylog(options: TestPolylogOptions = {}): Promise<TestPolylog> {
   const directory = await mkdtemp(path.join(tmpdir(), 'polylog-test-'));
   const remove = () => rm(directory, { recursive: true, force: true });
-  const polylog = await startPolylog({ ...options, config, workingDirectory: directory }).catch(
+  const { polylog, config, password, token } = await start(options, directory).catch(
     async (error: unknown) => {
       await remove();
       throw error;
@@ -49,6 +66,8 @@ export async function startTestPolylog(
   return {
     ...polylog,
     directory,
+    password,
+    token,
     get kafkaBroker() {
       return firstListener('kafka').address;
     },
@@ -63,13 +82,19 @@ export async function startTestPolylog(
   };
 }
 
-function withTestDefaults(config: PolylogConfig): PolylogConfig {
-  return {
-    ...config,
-    listener: config.listener ?? LISTENERS,
-    // Timestamps and expiry follow a fake Date.
-    storage: { clock_check: false, ...config.storage },
-    // A new group would otherwise wait for further members.
-    kafka: { group_initial_rebalance_delay: '0s', ...config.kafka },
-  };
+async function start({ fleet, configFile, ...options }: TestPolylogOptions, directory: string) {
+  const password = generateDevicePassword('sha-512');
+  const { devices = [], customers } = fleet ?? {};
+  let base = {};
+  if (configFile !== undefined) base = await fileValues(configFile, password);
+  else if (fleet !== undefined) base = fleetValues(password, customers !== undefined);
+  const { config, token } = await withTestKey(testConfig(base, options.config ?? {}), directory);
+  const polylog = await startPolylog({ ...options, config, workingDirectory: directory });
+  try {
+    await addDevices(portOf(polylog), devices, customers ?? {}, password);
+  } catch (error) {
+    await polylog.close();
+    throw error;
+  }
+  return { polylog, config, password, token };
 }

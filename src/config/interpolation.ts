@@ -8,7 +8,16 @@ export type Environment = Readonly<Record<string, string | undefined>>;
 /** The directory of the configuration file, unless the environment or the reference's default gives another value. */
 export const CONFIG_DIR_VARIABLE = 'POLYLOG_CONFIG_DIR';
 
+interface Variables {
+  readonly environment: Environment;
+  /** The variables that keys other than secrets may reference. */
+  readonly publicEnvironment?: Environment;
+  readonly configDirectory: string | undefined;
+  readonly isEmbedded?: boolean;
+}
+
 interface SubstituteOptions {
+  readonly isEmbedded?: boolean | undefined;
   readonly keepDash: boolean;
   readonly holdsSecret?: boolean;
   readonly configDirectory?: string | undefined;
@@ -18,9 +27,7 @@ interface SubstituteOptions {
 export function interpolate(
   tree: RawConfig,
   schema: SchemaNode,
-  environment: Environment,
-  publicEnvironment = environment,
-  configDirectory?: string,
+  { environment, publicEnvironment = environment, configDirectory, isEmbedded }: Variables,
 ): ConfigIssue[] {
   const issues: ConfigIssue[] = [];
   const visit = (value: unknown, path: Path): unknown => {
@@ -33,9 +40,10 @@ export function interpolate(
     // For retention settings, `${NAME:-1}` defaults to -1 (unlimited). Shell syntax would give 1 ms or 1 byte, which
     // would delete the data.
     const keepDash = /retention\.(?:ms|bytes)$/.test(String(path.at(-1))) && /^\$\{\w+:-[12]\}$/.test(text);
+    const options = { keepDash, configDirectory, isEmbedded };
     const result = isSecret(nodeAt(schema, path))
-      ? substitute(text, environment, tree.secretVariables, { keepDash, configDirectory, holdsSecret: true })
-      : substitute(text, publicEnvironment, tree.variables, { keepDash, configDirectory });
+      ? substitute(text, environment, tree.secretVariables, { ...options, holdsSecret: true })
+      : substitute(text, publicEnvironment, tree.variables, options);
     for (const problem of result.problems) {
       issues.push({ source: sourceOf(tree, path), key: dottedKey(tree.values, path), ...problem });
     }
@@ -53,7 +61,7 @@ export function substitute(
   text: string,
   environment: Environment,
   referencedNames: Set<string>,
-  { keepDash, holdsSecret = false, configDirectory }: SubstituteOptions,
+  { keepDash, holdsSecret = false, configDirectory, isEmbedded }: SubstituteOptions,
 ) {
   const problems: { message: string; hint: string }[] = [];
   const replaced = text.replace(
@@ -72,7 +80,15 @@ export function substitute(
       if (!keepDash && fallback?.startsWith(':-')) return environment[name] || fallback.slice(2);
       const builtIn = name === CONFIG_DIR_VARIABLE ? configDirectory : undefined;
       const value = environment[name] ?? fallback?.slice(1) ?? builtIn;
-      if (value === undefined) {
+      if (value === undefined && isEmbedded) {
+        problems.push({
+          message:
+            name === CONFIG_DIR_VARIABLE
+              ? `environment variable ${name} is not set, and an embedded hub has no file`
+              : `an embedded hub does not read ${name} from the environment`,
+          hint: 'pass the value itself, or give startTestPolylog a configFile',
+        });
+      } else if (value === undefined) {
         problems.push({
           message: `environment variable ${name} is not set`,
           hint: holdsSecret ? 'set it to the secret' : `set it or write "\${${name}:default}"`,

@@ -22,6 +22,7 @@ import {
   formatSource,
   pathKey,
   type RawConfig,
+  type RawTable,
   sortIssues,
   sourceOf,
   valueAt,
@@ -84,6 +85,26 @@ export async function loadConfig(options: LoadOptions): Promise<ConfigResult> {
   return readConfig(text, options);
 }
 
+/**
+ * Reads a file's unvalidated values, in the form that an embedded hub takes, or returns the issues.
+ * @param edit changes the values before their variables are substituted
+ */
+export async function loadValues(
+  options: LoadOptions,
+  edit: (values: RawTable) => void,
+): Promise<RawTable | ConfigIssue[]> {
+  const text = await readConfigFile(options.file, options.workingDirectory);
+  const document = typeof text === 'string' ? parseDocument(text, options) : text;
+  if ('message' in document) return [document];
+  const schema = schemaTree(configSchema);
+  const { tree, issues } = normalizeKeys(document, schema);
+  edit(tree.values);
+  issues.push(...interpolate(tree, schema, { ...options, configDirectory: directoryOf(options) }));
+  normalizeValues(tree.values, schema);
+  // The hub substitutes again.
+  return issues.length > 0 ? issues : JSON.parse(JSON.stringify(tree.values).replaceAll('${', () => '$${'));
+}
+
 /** Like {@link loadConfig}, but takes the file's content. */
 export function readConfig(text: string, options: LoadOptions): ConfigResult {
   const document = parseDocument(text, options);
@@ -92,9 +113,7 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   const { tree, issues } = normalizeKeys(document, schema);
   if (options.isEmbedded !== true && options.requiresListener !== true) addDefaultListeners(tree);
   const dataDirTemplate = valueAt(tree.values, DATA_DIR_PATH);
-  issues.push(
-    ...interpolate(tree, schema, options.environment, options.publicEnvironment, directoryOf(options)),
-  );
+  issues.push(...interpolate(tree, schema, { ...options, configDirectory: directoryOf(options) }));
   const fromEnvironment = overrideFromEnvironment(tree, schema, options.environment);
   issues.push(...fromEnvironment.issues);
   issues.push(...overrideFromFlags(tree, schema, options.settings));

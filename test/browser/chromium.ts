@@ -12,11 +12,13 @@ const FLAGS = [
   '--disable-background-networking',
   '--disable-component-update',
   '--disable-sync',
-  '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
 ];
 
-/** Starts the headless Chromium that POLYLOG_CHROMIUM names, or the one on PATH. */
-export async function launchChromium(): Promise<Browser> {
+/**
+ * Starts the headless Chromium that POLYLOG_CHROMIUM names, or the one on PATH.
+ * @param hosts the loopback address that serves each `host` or `host:port`; no other name resolves
+ */
+export async function launchChromium(hosts: Record<string, string> = {}): Promise<Browser> {
   const directories = process.env['PATH']?.split(delimiter) ?? [];
   const executablePath =
     process.env['POLYLOG_CHROMIUM'] ??
@@ -24,5 +26,7 @@ export async function launchChromium(): Promise<Browser> {
   if (executablePath === undefined)
     throw new Error('chromium is not on PATH. Install it, or set POLYLOG_CHROMIUM.');
   const { chromium } = await import('playwright-core');
-  return chromium.launch({ executablePath, args: FLAGS });
+  const rules = Object.entries(hosts).map(([host, address]) => `MAP ${host} ${address}, `);
+  const resolver = `--host-resolver-rules=${rules.join('')}MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`;
+  return chromium.launch({ executablePath, args: [...FLAGS, resolver] });
 }
