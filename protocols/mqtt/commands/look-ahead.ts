@@ -19,9 +19,8 @@ export const OWN_TOPICS_MAX = 256;
 export const SHARED_TOPICS_MAX = 262_144;
 /** No backlog counts for more, so that one device cannot keep the others waiting. */
 const CHARGE_MAX = SHARED_TOPICS_MAX / 16;
-/** While others wait, a backlog is evicted after this time, plus a multiple of the time that reading it again would take. */
+/** While others wait, a backlog is evicted after this time, plus the time that reading it again would take. */
 const TURN_MS = 1000;
-const READS_PER_TURN = 4;
 
 export interface LookAheadHost extends BacklogHost {
   readonly dispatchers: Dispatchers;
@@ -189,8 +188,7 @@ export class LookAhead {
     this.#backlog = backlog;
     this.#isEvicted = false;
     this.#isComplete &&= isComplete;
-    if (isFirst && this.#charge > 0)
-      this.#endTurnAfter(TURN_MS + READS_PER_TURN * (hub.clock.monotonic() - startMs));
+    if (isFirst && this.#charge > 0) this.#endTurnAfter(TURN_MS + hub.clock.monotonic() - startMs);
     if (!isFirst || !isComplete || session.closed) return;
     this.#owner.owed.keepIf((topic) => this.stateOf(topic)?.newest !== undefined);
     this.#setStops(backlog);
