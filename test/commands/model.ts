@@ -12,6 +12,8 @@ import { type Command, ModelledDevice } from './modelled-device.ts';
 
 /** One hub or a cluster with the rules of `init --fleet`, receipts, and the password "secret" for every user. */
 export interface Site {
+  /** A node may run the last release. */
+  readonly isMixed?: boolean;
   /** One for each node. */
   ports(listener: 'mqtt' | 'http'): readonly number[];
   /** Stops a node, and returns when it serves again. */

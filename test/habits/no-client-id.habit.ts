@@ -2,9 +2,9 @@
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { run } from '../helpers/child.ts';
+import { until } from '../helpers/wait.ts';
 import { mqttPythonInterpreter, preparePythonWithMqtt } from '../interop/python.ts';
 import { habit } from './harness/habit.ts';
-import { until } from './harness/until.ts';
 
 const CLIENT = join(import.meta.dirname, 'clients/paho-no-client-id.py');
 const OPTIONS = { hubOnly: 'Mosquitto keeps no commands for a clean session' };

@@ -12,9 +12,13 @@ import { Client } from './clients.ts';
 /** Ends the lifetime and a short expiry, which Mosquitto counts in whole seconds. */
 const WAIT_MS = 2500;
 const SHORT_EXPIRY_S = 1;
+const STALL_MS = 20_000;
 const ROUNDS = 6;
 
-/** Returns the payloads of each connection. The window is one message, so a link breaks at a known command. */
+/**
+ * Returns the payloads of each connection, which acknowledges only the first few. It sets no Receive Maximum, because
+ * Mosquitto 2.0.11 then reorders its queue and stalls.
+ */
 async function play(broker: Broker, seed: number): Promise<string[][]> {
   const random = new SeededRandom(seed);
   const login = await broker.addClient(`relay-${seed}`, true);
@@ -29,24 +33,21 @@ async function play(broker: Broker, seed: number): Promise<string[][]> {
   const connect = async (clean: boolean, acknowledgedMax = Number.POSITIVE_INFINITY) => {
     const device = new RawMqtt(await broker.open(), 5);
     device.version = 5;
-    const properties = { receiveMaximum: 1, sessionExpiryInterval: 3600 };
+    device.socket.setTimeout(STALL_MS, () => device.socket.destroy());
+    const properties = { sessionExpiryInterval: 3600 };
     device.send(connectPacket(5, { ...login, clean, properties }));
     if (!(await device.expect('connack')).sessionPresent) await subscribe(device, `${root}/#`);
     await publish();
     const payloads: string[] = [];
-    for (;;) {
+    while (payloads.at(-1) !== `${count}`) {
       const { payload, messageId } = await device.expect('publish');
-      payloads.push(`${payload}`);
-      if (payloads.length > acknowledgedMax) break;
-      if (`${payload}` !== `${count}`) device.send({ cmd: 'puback', messageId });
-      else if (Number.isFinite(acknowledgedMax)) break;
-      else {
-        device.send({ cmd: 'puback', messageId }, { cmd: 'disconnect' });
-        await device.end();
-        break;
-      }
+      if (payloads.push(`${payload}`) <= acknowledgedMax) device.send({ cmd: 'puback', messageId });
     }
-    device.socket.destroy();
+    device.send({ cmd: 'pingreq' });
+    await device.expect('pingresp');
+    // No DISCONNECT. The broker closes its side once it has noticed.
+    device.socket.end();
+    expect(await device.end()).toEqual([]);
     return payloads;
   };
   const connections = [await connect(false)];
