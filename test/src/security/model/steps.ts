@@ -196,7 +196,8 @@ const advanceDevice: Step = async (world) => {
     return `unblock ${name} (${via})`;
   }
   if (user === undefined) {
-    if (row !== undefined) via = 'api';
+    // A removal through the API leaves the row, whose password must stay locked out.
+    if (await restoreRow(world, name)) via = 'api';
     const leftovers = model.removals.has(name) ? random.pick(['delete', 'delete', 'keep']) : undefined;
     const flags = { delete: ' --fresh', keep: ' --keep' }[leftovers];
     model.setDevicePassword(name, await changeDevice(world, via, 'add', name, flags, { leftovers }));
@@ -229,8 +230,7 @@ const advanceDevice: Step = async (world) => {
 };
 
 /** No backup was restored, so this must change nothing, whatever the file's rows are. */
-const restoreDevice: Step = async (world) => {
-  const name = world.random.pick(DEVICES);
+async function restoreRow(world: World, name: string): Promise<string | undefined> {
   const row = rowPassword(world, name);
   if (row === undefined) return undefined;
   const user = world.model.users.get(name);
@@ -238,7 +238,7 @@ const restoreDevice: Step = async (world) => {
   const { exitCode, err } = await world.site.cli(`devices add ${name} --restore --out devices.json`);
   expect(exitCode === 0, err).toBe(isCurrent);
   return `add ${name} --restore`;
-};
+}
 
 export async function publish({ site, model }: World, area: string, retain: boolean): Promise<string> {
   const value = model.nextValue++;
@@ -260,7 +260,7 @@ const WEIGHTS: [Step, number][] = [
   [addRule, 5],
   [deleteRule, 3],
   [advanceDevice, 10],
-  [restoreDevice, 2],
+  [(world) => restoreRow(world, world.random.pick(DEVICES)), 2],
   [(world) => publish(world, world.random.pick(AREAS), world.random.chance(0.5)), 3],
   [restart, 2],
 ];
