@@ -122,6 +122,11 @@ export class AdminClient {
 
   /** Streams the response as lines without terminators. */
   async *lines(path: string, request: Request = {}): AsyncGenerator<string> {
+    for await (const lines of this.lineBatches(path, request)) yield* lines;
+  }
+
+  /** Yields the lines that each chunk of the response completes. */
+  async *lineBatches(path: string, request: Request = {}): AsyncGenerator<string[]> {
     let partialLine = '';
     try {
       const response = await this.#send('GET', path, request);
@@ -130,14 +135,14 @@ export class AdminClient {
         const lines: string[] = chunk.split('\n');
         lines[0] = partialLine + lines[0];
         partialLine = lines.pop() ?? '';
-        yield* lines;
+        if (lines.length > 0) yield lines;
       }
     } catch (error) {
       if (request.signal?.aborted === true) return;
       if (error instanceof CommandError) throw error;
       this.#throwInterrupted(error);
     }
-    if (partialLine !== '') yield partialLine;
+    if (partialLine !== '') yield [partialLine];
   }
 
   /** Streams a binary response of any duration. Fails if the connection is idle for too long. */

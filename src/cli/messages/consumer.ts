@@ -46,6 +46,15 @@ interface Trailer {
   readonly error?: { readonly message: string };
 }
 
+interface PartitionOffset {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+/** A finished partition has at least one record, so this also keeps a commit within the API's limit on partitions. */
+const RECORDS_PER_COMMIT = 10_000;
+
 export interface Selection {
   readonly topics: readonly string[];
   readonly partition: string | undefined;
@@ -57,7 +66,7 @@ export class Consumer {
   readonly #options: ConsumeOptions;
   readonly #io: CliIo;
   readonly #selection: Selection;
-  readonly #formatLine: (line: string) => string | Buffer;
+  readonly #formatLines: (lines: readonly string[]) => string | Buffer;
   readonly #progress: Progress;
   #remainingRecords: number;
   #printedRecords = 0;
@@ -70,7 +79,7 @@ export class Consumer {
     this.#options = options;
     this.#io = io;
     this.#selection = selection;
-    this.#formatLine = recordPrinter(options, (text) => io.err(text));
+    this.#formatLines = recordPrinter(options, (text) => io.err(text));
     this.#pendingHeader = options.format === CSV_FORMAT ? RECORD_CSV_HEADER : '';
     // Show progress only when the output is redirected.
     this.#progress = new Progress(io.columns === undefined ? io : {});
@@ -113,26 +122,40 @@ export class Consumer {
     }
   }
 
-  /** Reads and commits one partition at a time. */
+  /** Reads one partition at a time. Small partitions share a commit, because each commit waits for a flush. */
   async #consumeAsGroup(topic: string, group: string, { from, to }: Range): Promise<void> {
     const committed = await this.#fetchCommittedOffsets(topic, group);
-    for (const partition of await this.#partitions(topic)) {
-      if (this.#remainingRecords <= 0 || this.#isInterrupted) return;
-      const offset = committed.get(partition);
-      const startPosition =
-        offset === undefined ? await this.#withoutTime(topic, partition, from) : String(offset);
-      const next = await this.#read(topic, String(partition), {
-        from: startPosition,
-        ...(to === undefined ? {} : { to: await this.#withoutTime(topic, partition, to) }),
+    const finished: PartitionOffset[] = [];
+    let committedRecords = this.#printedRecords;
+    const commit = async (): Promise<void> => {
+      committedRecords = this.#printedRecords;
+      if (finished.length === 0) return;
+      const body = { to: 'shift:0', partitions: finished.splice(0) };
+      await this.#admin.request('POST', `/api/v1/groups/${encodeURIComponent(group)}/offsets:reset`, {
+        body,
       });
-      // After a failed write to stdout, some buffered records may not have been printed. A commit would skip them.
-      if (!this.#isOutputOpen || (await this.#io.flush?.()) === false) {
-        throw new CommandError(
-          `The output closed early, so partition ${partition} was not committed. Use --limit to read part of a topic.`,
-        );
+    };
+    try {
+      for (const partition of await this.#partitions(topic)) {
+        if (this.#remainingRecords <= 0 || this.#isInterrupted) return;
+        const offset = committed.get(partition);
+        const startPosition =
+          offset === undefined ? await this.#withoutTime(topic, partition, from) : String(offset);
+        const next = await this.#read(topic, String(partition), {
+          from: startPosition,
+          ...(to === undefined ? {} : { to: await this.#withoutTime(topic, partition, to) }),
+        });
+        // After a failed write to stdout, some buffered records may not have been printed. A commit would skip them.
+        if (!this.#isOutputOpen || (await this.#io.flush?.()) === false) {
+          throw new CommandError(
+            `The output closed early, so partition ${partition} was not committed. Use --limit to read part of a topic.`,
+          );
+        }
+        if (next !== undefined && next !== offset) finished.push({ topic, partition, offset: next });
+        if (this.#printedRecords - committedRecords >= RECORDS_PER_COMMIT) await commit();
       }
-      if (next === undefined || next === offset) continue;
-      await this.#commit(topic, group, partition, next);
+    } finally {
+      await commit();
     }
   }
 
@@ -172,11 +195,6 @@ export class Consumer {
     );
   }
 
-  async #commit(topic: string, group: string, partition: number, offset: number): Promise<void> {
-    const body = { to: `offset:${offset}`, partitions: [{ topic, partition }] };
-    await this.#admin.request('POST', `/api/v1/groups/${encodeURIComponent(group)}/offsets:reset`, { body });
-  }
-
   /** Returns the offset after the last printed record. */
   async #read(
     topic: string,
@@ -189,16 +207,17 @@ export class Consumer {
       const limit = Number.isFinite(this.#remainingRecords) ? this.#remainingRecords : undefined;
       const position = cursor === undefined ? { from, to, partition } : { cursor };
       let end: Trailer | undefined;
-      for await (const text of this.#lines(
+      for await (const lines of this.#lineBatches(
         `${topicPath(topic)}/records${queryString({ ...position, limit, ...this.#filterParameters })}`,
       )) {
-        end = parseTrailer(text);
-        if (end !== undefined) continue;
-        this.#isOutputOpen = await this.#print(this.#formatLine(text));
+        end = parseTrailer(lines.at(-1)!);
+        if (end !== undefined) lines.pop();
+        if (lines.length === 0) continue;
+        this.#isOutputOpen = await this.#print(this.#formatLines(lines));
         if (!this.#isOutputOpen) return nextOffset;
-        this.#remainingRecords--;
-        this.#printedRecords++;
-        nextOffset = parseRecordOffset(text) + 1;
+        this.#remainingRecords -= lines.length;
+        this.#printedRecords += lines.length;
+        nextOffset = parseRecordOffset(lines.at(-1)!) + 1;
         if (this.#isInterrupted) return nextOffset;
         this.#progress.update(() => `${this.#printedRecords} records`);
       }
@@ -240,7 +259,7 @@ export class Consumer {
         if (event === 'record') {
           // Counted before the write, during which another topic's record can arrive.
           const remaining = --this.#remainingRecords;
-          if (remaining < 0 || !(await this.#print(this.#formatLine(data))) || remaining === 0) return;
+          if (remaining < 0 || !(await this.#print(this.#formatLines([data]))) || remaining === 0) return;
         } else if (event === 'end') throw new CommandError(`${event}: ${data}`);
         else if (event !== 'start' && event !== 'position') this.#io.err(`${event}: ${data}\n`);
       }
@@ -248,10 +267,10 @@ export class Consumer {
     if (!signal.aborted) throw new CommandError('the connection was lost', EXIT.unreachable);
   }
 
-  #lines(path: string): AsyncGenerator<string> {
+  #lineBatches(path: string): AsyncGenerator<string[]> {
     // Passing a signal disables the request timeout.
     const signal = this.#io.interrupted ?? new AbortController().signal;
-    return this.#admin.lines(path, { signal });
+    return this.#admin.lineBatches(path, { signal });
   }
 
   get #filterParameters(): Readonly<Record<string, string | undefined>> {

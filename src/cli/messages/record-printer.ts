@@ -45,17 +45,19 @@ export function decodedForm(options: PrintOptions): 'json' | 'text' {
 }
 
 /**
- * Returns a function that converts an API line to a newline-terminated output line.
+ * Returns a function that converts API lines to newline-terminated output lines.
  * @param warn receives the decoding errors that a template cannot show, and the first occurrence of each warning
  */
 export function recordPrinter(
   options: PrintOptions,
   warn: (text: string) => void,
-): (line: string) => string | Buffer {
-  if (isPassedThrough(options)) return (line) => `${line}\n`;
+): (lines: readonly string[]) => string | Buffer {
+  if (isPassedThrough(options)) return (lines) => `${lines.join('\n')}\n`;
   const { key, value, format } = options;
   const warnings = new Set<string>();
-  return (line) => {
+  // Splitting on a capture group puts the placeholders at the odd indexes.
+  const template = `${format}\n`.split(/(%.|\\[nt])/u);
+  const printLine = (line: string): string | Buffer => {
     const record = JSON.parse(line) as PrintedRecord;
     if (key === 'hex') {
       record.key = toHex(record.key, record.keyEncoding);
@@ -75,8 +77,9 @@ export function recordPrinter(
       warnings.add(warning);
       warn(`Warning, first at offset ${offset} of ${topic}:${partition}: ${warning}\n`);
     }
-    return format === CSV_FORMAT ? recordCsvRow(record) : renderTemplate(record, format, { key, value });
+    return format === CSV_FORMAT ? recordCsvRow(record) : renderTemplate(record, template, options);
   };
+  return (lines) => concat(lines.map(printLine));
 }
 
 /** Embeds each decoded text as `data`, as in a line that is passed through. */
@@ -91,11 +94,12 @@ function recordJson({ decodedKey, decodedValue, ...record }: PrintedRecord): str
 }
 
 function toHex(value: unknown, encoding: string | null): string | null {
-  return value === null ? null : toBytes(value, encoding).toString('hex');
+  return value === null ? null : Buffer.from(toOutput(value, encoding)).toString('hex');
 }
 
-function toBytes(value: unknown, encoding: string | null): Buffer {
-  return Buffer.from(toText(value), encoding === 'base64' ? 'base64' : 'utf8');
+/** Returns the stored bytes, as a string if they are text. */
+function toOutput(value: unknown, encoding: string | null): string | Buffer {
+  return encoding === 'base64' ? Buffer.from(toText(value), 'base64') : toText(value);
 }
 
 const PLACEHOLDERS: Readonly<
@@ -106,14 +110,14 @@ const PLACEHOLDERS: Readonly<
   '%o': ({ offset }) => String(offset),
   '%T': ({ timestampMs }) => String(timestampMs),
   '%k': ({ key, keyEncoding, decodedKey }, options) =>
-    decodedKey?.text ?? (options.key === 'base64' ? toText(key) : toBytes(key, keyEncoding)),
+    decodedKey?.text ?? (options.key === 'base64' ? toText(key) : toOutput(key, keyEncoding)),
   '%v': ({ value, valueEncoding, decodedValue }, options) =>
-    decodedValue?.text ?? (options.value === 'base64' ? toText(value) : toBytes(value, valueEncoding)),
+    decodedValue?.text ?? (options.value === 'base64' ? toText(value) : toOutput(value, valueEncoding)),
   '%h': ({ headers }) =>
     concat(
       headers.flatMap(({ name, value, valueEncoding }, index) => [
         `${index === 0 ? '' : ','}${name}=`,
-        toBytes(value, valueEncoding),
+        toOutput(value, valueEncoding),
       ]),
     ),
   '%%': () => '%',
@@ -122,15 +126,18 @@ const PLACEHOLDERS: Readonly<
 };
 
 /** Expands a --format template. It has no encoding field, so binary data is written as raw bytes by default. */
-function renderTemplate(record: PrintedRecord, format: string, options: PrintOptions): Buffer {
-  // Splitting on a capture group puts the placeholders at the odd indexes.
-  const parts = `${format}\n`.split(/(%.|\\[nt])/u);
+function renderTemplate(
+  record: PrintedRecord,
+  parts: readonly string[],
+  options: PrintOptions,
+): string | Buffer {
   return concat(
     parts.map((part, index) => (index % 2 === 0 ? part : (PLACEHOLDERS[part]?.(record, options) ?? part))),
   );
 }
 
-function concat(parts: readonly (string | Buffer)[]): Buffer {
+function concat(parts: readonly (string | Buffer)[]): string | Buffer {
+  if (parts.every((part) => typeof part === 'string')) return parts.join('');
   return Buffer.concat(parts.map((part) => (typeof part === 'string' ? Buffer.from(part) : part)));
 }
 

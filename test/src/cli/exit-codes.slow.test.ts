@@ -87,9 +87,7 @@ it('consume --follow fails when the hub ends the stream', async () => {
 
 it('consume --group does not commit records that may not have been written', async () => {
   await runCommand(hub, 'produce queue -p 0', 'a\nb\n');
-  let writes = 0;
-  const outMuch = async () => ++writes < 2;
-  expect(await runCommand(hub, 'consume queue -g g', '', { write: outMuch })).toMatchObject(
+  expect(await runCommand(hub, 'consume queue -g g', '', { write: async () => false })).toMatchObject(
     failure(1, /not committed/),
   );
   expect((await runCommand(hub, 'consume queue -g g --format %v')).out).toBe('a\nb\n');
