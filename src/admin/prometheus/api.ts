@@ -13,7 +13,8 @@ import { ONE_BUCKET, type Steps, TIME_MS_MAX } from './windows.ts';
 
 /** Prometheus's own limit, which Grafana respects. */
 const STEPS_MAX = 11_000;
-const INDEXED_TOPICS_MAX = 20_000;
+const INDEXED_TOPICS_MAX = 100_000;
+const INDEX_PAGE_TOPICS = 10_000;
 /** Lists of labels fill menus, so they stop early. */
 const LISTING_TIMEOUT_MS = 5000;
 const LISTING_RANGE_MS = 3_600_000;
@@ -99,16 +100,22 @@ export class PrometheusCall {
       (await lastValues.refresh(selector.filters[0])) !== undefined
     )
       return undefined;
-    const values = await lastValues.find({
-      filter: selector.filters[0]!,
-      principal,
-      limit: INDEXED_TOPICS_MAX + 1,
-    });
-    if (values.length > INDEXED_TOPICS_MAX) return undefined;
+    const query = { filter: selector.filters[0]!, principal, limit: INDEX_PAGE_TOPICS };
     const topics: string[] = [];
-    for (const { topic } of values) {
-      await this.#request.waitForTurn();
-      if (selector.acceptsTopic(topic)) topics.push(topic);
+    for (let after: string | undefined; !this.#request.isAbandoned; ) {
+      const page = await lastValues.find({ ...query, after });
+      for (const { topic } of page) {
+        await this.#request.waitForTurn();
+        if (selector.acceptsTopic(topic)) topics.push(topic);
+      }
+      if (topics.length > INDEXED_TOPICS_MAX) {
+        this.#warnings.add(
+          `partial result: more than ${INDEXED_TOPICS_MAX} topics match; use a narrower pattern`,
+        );
+        return topics.slice(0, INDEXED_TOPICS_MAX);
+      }
+      if (page.length < INDEX_PAGE_TOPICS) break;
+      after = page.at(-1)!.topic;
     }
     return selector.hasSkipped ? undefined : topics;
   }

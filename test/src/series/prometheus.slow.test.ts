@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { RE2JS } from 're2js';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { matchesFilter } from '../../../protocols/mapping/topic-filter.ts';
 import { Selector } from '../../../src/admin/prometheus/selector.ts';
 import { appendReadings, HOUR, hubToml, MINUTE, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
@@ -258,6 +258,21 @@ it('never scans fewer topics than a pattern matches', () => {
     matches += found.length;
   }
   expect(matches).toBeGreaterThan(300);
+});
+
+it("lists a large fleet's topics from the index, whatever their age", async () => {
+  const fleet = await openSeriesHub();
+  onTestFinished(() => fleet.stop());
+  const [partition] = await fleet.createTopic('plant');
+  const topics = Array.from({ length: 25_000 }, (_none, device) => `plant/${device % 7}/${device}`);
+  for (let from = 0; from < topics.length; from += 5000)
+    await appendReadings(
+      partition,
+      topics.slice(from, from + 5000).map((topic) => ({ topic, timeMs: T0, value: '1' })),
+    );
+  const list = async (query = '') => (await fleet.call(`/prometheus/api/v1/label/topic/values${query}`)).body;
+  expect(await list()).toEqual({ status: 'success', data: topics.toSorted() });
+  expect((await list('?match[]={topic=~"plant/.*/2499."}')).data).toHaveLength(10);
 });
 
 it('lists labels, their values and series', async () => {
