@@ -1,8 +1,9 @@
 // Finds a command's record by its ID. The search widens around the ID's time, or backwards from the end of the log.
 import type { MqttRecordReader, Partition, TopicQuery } from '../../../protocols/port/index.ts';
+import { headerCondition } from '../records/filter.ts';
 import { timeOfCommandId } from './command-id.ts';
 import { type LogScanner, offsetAt } from './log-scan.ts';
-import { readCommand, type StoredCommand } from './stored-command.ts';
+import { RECEIPT_PROPERTY, readCommand, type StoredCommand } from './stored-command.ts';
 
 /** Applies to the search around the ID's time, and again to that from the end. */
 export const SEARCH_BYTES_MAX = 32 * 1024 * 1024;
@@ -41,6 +42,7 @@ async function searchAround(
   centres: readonly number[],
 ): Promise<StoredCommand | undefined> {
   const needle = Buffer.from(id);
+  const hasId = headerCondition(`${RECEIPT_PROPERTY}=${id}`);
   const ends = partitions.map(({ highWatermark }) => highWatermark);
   const isForeign = (command: StoredCommand): boolean =>
     sender !== undefined && command.sender !== undefined && command.sender !== sender;
@@ -59,6 +61,7 @@ async function searchAround(
           needle,
           query,
           visit(cursor) {
+            if (!hasId(cursor, partition.partition)) return false;
             const command = readCommand(records, cursor, partition);
             if (command?.id !== id) return false;
             const lead =

@@ -1,5 +1,6 @@
 // The search for a retried command: its results with a full or colliding cache, and its cost in reads.
 import { expect, it, vi } from 'vitest';
+import { findCommand } from '../../../../src/admin/commands/find-command.ts';
 import { LogScanner } from '../../../../src/admin/commands/log-scan.ts';
 import { RecentCommands } from '../../../../src/admin/commands/recent-commands.ts';
 import { testRandom } from '../../../helpers/test-random.ts';
@@ -158,4 +159,21 @@ it.each([
     expect(recent.bytes).toBeLessThanOrEqual(bytesMax ?? Number.POSITIVE_INFINITY);
     clock.skip(240_000);
   }
+});
+
+it('a search for an ID decodes no other command', async () => {
+  const { hub, records, store } = await setUp(50);
+  await store(2000);
+  const { partitions } = hub.topics.get('commands')!;
+  const decodes = vi.spyOn(records, 'messageOf');
+  const search = {
+    id: 'id-7.',
+    sender: undefined,
+    partitions,
+    query: undefined,
+    records,
+    accepts: () => true,
+  };
+  expect(await findCommand(new LogScanner(hub, ''), search)).toMatchObject({ offset: 7 });
+  expect(decodes).toHaveBeenCalledTimes(1);
 });
