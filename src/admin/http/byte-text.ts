@@ -3,6 +3,8 @@ import { isUtf8 } from 'node:buffer';
 import * as z from 'zod';
 import { AdminError } from './errors.ts';
 
+const LONE_SURROGATE = /\p{Surrogate}/u;
+
 export const textEncoding = z.enum(['utf8', 'base64']);
 export type TextEncoding = z.output<typeof textEncoding>;
 
@@ -20,7 +22,7 @@ export function bytesToText(bytes: Buffer, preferredEncoding: TextEncoding = 'ut
 /** @throws AdminError if `text` is not valid in `encoding` */
 export function textToBytes(text: string, encoding: TextEncoding, field: string): Buffer {
   const bytes = Buffer.from(text, encoding);
-  const isLossless = bytes.toString(encoding) === text;
+  const isLossless = encoding === 'utf8' ? !LONE_SURROGATE.test(text) : bytes.toString(encoding) === text;
   if (isLossless) return bytes;
   throw new AdminError('invalid_request', `${field}: is not valid ${encoding}`, { field });
 }

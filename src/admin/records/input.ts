@@ -135,14 +135,16 @@ function tooMany(limit: string): AdminError {
 /** @param prefix the record's path in error messages; empty for a single-record body */
 function parseRecord(text: string, prefix: string): RecordInput {
   const input = validateInput(text, prefix);
-  const hasContent = [input.key, input.value].some((value) => value !== undefined && value !== null);
-  const sourceTexts = hasContent ? memberTexts(text) : new Map<string, string>();
+  const sourceTexts =
+    isJsonInput(input.key, input.keyEncoding) || isJsonInput(input.value, input.valueEncoding)
+      ? memberTexts(text)
+      : undefined;
   const isCopy = input.topic !== undefined && input.offset !== undefined;
   const encodeMember = (name: 'key' | 'value'): Buffer | null => {
     const encoding = input[`${name}Encoding`];
     // In a copied record, a real null has a null encoding. With `json`, the stored bytes were the text `null`.
     if (isCopy && input[name] === null && encoding === 'json') return Buffer.from('null');
-    return encodeInput(input[name], encoding, sourceTexts.get(name), fieldPath(prefix, name));
+    return encodeInput(input[name], encoding, sourceTexts?.get(name), fieldPath(prefix, name));
   };
   const headers = (input.headers ?? []).map((header, index) =>
     encodeHeader(header, fieldPath(prefix, `headers.${index}`)),
@@ -182,6 +184,12 @@ function parseJson(text: string, prefix: string): unknown {
   }
 }
 
+/** Whether a key or value is stored as its JSON source text. */
+function isJsonInput(value: unknown, encoding: ByteEncoding | null | undefined): boolean {
+  if (value === undefined || value === null) return false;
+  return encoding === 'json' || ((encoding ?? undefined) === undefined && typeof value !== 'string');
+}
+
 function encodeInput(
   value: unknown,
   encoding: ByteEncoding | null | undefined,
@@ -189,16 +197,14 @@ function encodeInput(
   field: string,
 ): Buffer | null {
   if (value === undefined || value === null) return null;
-  if (encoding === 'json' || ((encoding ?? undefined) === undefined && typeof value !== 'string')) {
-    return Buffer.from(withoutLineBreaks(text ?? 'null'));
-  }
+  if (isJsonInput(value, encoding)) return Buffer.from(withoutLineBreaks(text ?? 'null'));
   if (typeof value !== 'string') {
     throw new AdminError('invalid_request', `${field}: encoding ${encoding} requires a string`, {
       field,
       hint: 'omit the encoding or use json to store a JSON value',
     });
   }
-  return textToBytes(value, encoding ?? 'utf8', field);
+  return textToBytes(value, encoding === 'base64' ? 'base64' : 'utf8', field);
 }
 
 function encodeHeader(

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { parseRecordBody } from '../../../../src/admin/records/input.ts';
 import { countingClock } from '../../../helpers/work-clock.ts';
 import { useWorkClock } from '../../../helpers/work-turns.ts';
@@ -11,3 +11,21 @@ test('yields to the event loop between the blank lines of an NDJSON body', async
   expect(await Promise.race([parsing, nextTurn('yielded')])).toBe('yielded');
   expect(await parsing).toMatchObject([{ value: Buffer.from('a') }]);
 });
+
+test('parses each line once if its key and value are text', async () => {
+  const parse = vi.spyOn(JSON, 'parse');
+  onTestFinished(() => parse.mockRestore());
+  const line = JSON.stringify({ key: 'a', value: '{"city":"Zürich 🏔"}', partition: 0, timestampMs: 1 });
+  const records = await parseRecordBody(Buffer.from(`${line}\n`.repeat(10)), true);
+  expect(parse).toHaveBeenCalledTimes(10);
+  expect(records[9]).toMatchObject({ key: Buffer.from('a'), value: Buffer.from('{"city":"Zürich 🏔"}') });
+});
+
+test.each(['\\ud83c', 'a\\udfd4', '\\udfd4\\ud83c'])(
+  'refuses the unpaired surrogates in "%s"',
+  async (text) => {
+    await expect(parseRecordBody(Buffer.from(`{"value":"${text}"}`), false)).rejects.toThrow(
+      'is not valid utf8',
+    );
+  },
+);
