@@ -78,6 +78,8 @@ export interface Quotas {
   /** The clients of this node that a producer quota has been delaying for a minute or more. */
   throttledWriters(): readonly ThrottledWriter[];
   list(): readonly QuotaView[];
+  /** The quota of exactly this entity. */
+  get(entity: QuotaEntity): QuotaView | undefined;
   /**
    * Changes some rates of an entity. Removing its last rate deletes the entity. The change is stored and in effect when
    * the promise resolves. `actor` is recorded in the audit log; the caller must check its permissions.

@@ -81,6 +81,7 @@ export const SECURITY_DISABLED: Security = {
     cap: () => Number.POSITIVE_INFINITY,
     connections: new FairShare(Number.POSITIVE_INFINITY),
     list: () => [],
+    get: () => undefined,
     alter: rejectChange,
   },
 };

@@ -1,6 +1,6 @@
 // Routes that manage quotas. The user and client ID are query parameters, because either can be absent.
 import * as z from 'zod';
-import type { QuotaEntity, QuotaView } from '../../../protocols/port/index.ts';
+import type { QuotaView } from '../../../protocols/port/index.ts';
 import { checkEntity, entityId, QUOTA_KEYS } from '../../config/definitions/quota-entities.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -84,7 +84,7 @@ export function quotaRoutes(server: HttpServer, { hub }: AdminTarget): void {
       if (changes.size === 0)
         throw new AdminError('invalid_request', 'specify at least one rate', { field: 'body' });
       requireSuccess(await hub.quotas.alter(principal, query, changes));
-      return quotaItem(findQuota(query) ?? { ...query, rates: {}, source: 'runtime' });
+      return quotaItem(hub.quotas.get(query) ?? { ...query, rates: {}, source: 'runtime' });
     },
   });
 
@@ -98,16 +98,12 @@ export function quotaRoutes(server: HttpServer, { hub }: AdminTarget): void {
       response: { 204: z.null().meta({ description: 'The quota was deleted.' }), ...errorResponses },
     },
     handler: async ({ principal, query }, reply) => {
-      if (checkEntity(query) === undefined && findQuota(query) === undefined)
+      if (checkEntity(query) === undefined && hub.quotas.get(query) === undefined)
         throw new AdminError('not_found', 'no quota has exactly this user and client ID');
       requireSuccess(await hub.quotas.alter(principal, query, new Map(QUOTA_KEYS.map((key) => [key, null]))));
       return reply.code(204).send(null);
     },
   });
-
-  function findQuota({ user, clientId }: QuotaEntity): QuotaView | undefined {
-    return hub.quotas.list().find((quota) => quota.user === user && quota.clientId === clientId);
-  }
 }
 
 function quotaItem({ user, clientId, rates, caps, source }: QuotaView): QuotaItem {

@@ -152,7 +152,17 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   list(): readonly QuotaView[] {
     return [...new Map([...this.#stored.entries, ...this.#declared])]
       .sort(([left], [right]) => (left < right ? -1 : 1))
-      .map(([id, quota]) => ({ ...quota, source: this.#declared.has(id) ? 'file' : 'runtime' }));
+      .map(([id, quota]) => this.#viewOf(id, quota));
+  }
+
+  get(entity: QuotaEntity): QuotaView | undefined {
+    const id = entityId(entity);
+    const quota = this.find(id);
+    return quota && this.#viewOf(id, quota);
+  }
+
+  #viewOf(id: string, quota: Quota): QuotaView {
+    return { ...quota, source: this.#declared.has(id) ? 'file' : 'runtime' };
   }
 
   async alter(
