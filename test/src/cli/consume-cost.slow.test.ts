@@ -13,7 +13,9 @@ afterAll(() => hub.close());
 /** Spreads the values 0, 1, 2… over the partitions in turn. */
 async function fill(topic: string, partitions: number, count: number): Promise<void> {
   await runCommand(hub, `topics create ${topic} --partitions ${partitions}`);
-  const records = Array.from({ length: count }, (_none, value) => JSON.stringify({ value, partition: value % partitions }));
+  const records = Array.from({ length: count }, (_none, value) =>
+    JSON.stringify({ value, partition: value % partitions }),
+  );
   await runCommand(hub, `produce ${topic} --json`, records.join('\n'));
 }
 
@@ -30,7 +32,9 @@ it.each([
 ])('prints many records with each write: %s', async (topic, options, lines) => {
   await fill(topic, 1, 2000);
   const writes: string[] = [];
-  await runCommand(hub, `consume ${topic}${options}`, '', { write: async (data) => writes.push(`${data}`) > 0 });
+  await runCommand(hub, `consume ${topic}${options}`, '', {
+    write: async (data) => writes.push(`${data}`) > 0,
+  });
   expect(writes.join('').match(/\n/g)).toHaveLength(lines);
   expect(writes.length).toBeLessThan(100);
 });
@@ -52,6 +56,16 @@ it('commits the finished partitions when the output closes', async () => {
   await fill('closed', 3, 3);
   let writes = 0;
   const closed = await runCommand(hub, 'consume closed -g g', '', { write: async () => ++writes < 3 });
-  expect(closed).toMatchObject({ exitCode: 1, err: expect.stringContaining('partition 2 was not committed') });
+  expect(closed).toMatchObject({
+    exitCode: 1,
+    err: expect.stringContaining('partition 2 was not committed'),
+  });
   expect((await runCommand(hub, 'consume closed -g g --format %v')).out).toBe('2\n');
+});
+
+it('stops after the write that finds the output closed', async () => {
+  await fill('head', 1, 2000);
+  const write = vi.fn(async () => false);
+  expect(await runCommand(hub, 'consume head', '', { write })).toMatchObject({ exitCode: 0, err: '' });
+  expect(write).toHaveBeenCalledTimes(1);
 });

@@ -224,8 +224,8 @@ describe('produce and consume', () => {
   });
 
   it('exits 0 when stdout closes', async () => {
-    const { exitCode, out, err } = await run(['consume', 'log:0'], '', 1);
-    expect([exitCode, lines(out).length, err]).toEqual([0, 1, '']);
+    const { exitCode, err } = await run(['consume', 'log:0'], '', 1);
+    expect([exitCode, err]).toEqual([0, '']);
   });
 
   it.each([
