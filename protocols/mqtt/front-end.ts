@@ -71,6 +71,7 @@ import { LocalShares } from './standalone/local-shares.ts';
 import { RetainedTailers } from './standalone/retained-tailers.ts';
 import type { Wills } from './standalone/wills.ts';
 import { NEVER_EXPIRES } from './state-records/session-records.ts';
+import { filterByCustomer } from './subscriptions/customer-filter.ts';
 import { MatchCache } from './subscriptions/deliveries.ts';
 import { RecordTopics } from './subscriptions/record-topic.ts';
 import { SubscriptionTree } from './subscriptions/subscription-tree.ts';
@@ -142,6 +143,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   #wills: Wills | undefined;
   #stopListening: (() => void)[] | undefined;
   #cacheTimer: Timer | undefined;
+  #stopCustomerFilter: (() => void) | undefined;
   #onStopProgress: (() => void) | undefined;
 
   constructor(hub: Hub, options: MqttOptions, hooks: Hooks, source: SocketSource | undefined) {
@@ -303,6 +305,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     // If the context never opened, there is nothing more to close.
     const context = await this.#opening?.catch(() => undefined);
     this.#cacheTimer?.cancel();
+    this.#stopCustomerFilter?.();
     this.#connections.buffers.pool.close();
     this.#backfill?.close();
     this.#added?.close();
@@ -334,6 +337,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   async #openContext(hub: Hub, options: MqttOptions): Promise<Context> {
     const { counters } = this;
     const tree = new SubscriptionTree<SessionSubscription>(({ owner }) => owner);
+    if (hub.access.enforced) this.#stopCustomerFilter = filterByCustomer(tree, hub.access);
     const { mappings, scopes } = mappingOf(hub);
     this.#backfill = new RedirectBackfill(hub);
     scopes.onUnindexed = () => this.#backfill?.start();

@@ -54,6 +54,8 @@ export interface ReadableParts {
   readonly filters: readonly string[];
   /** Whether every topic that they match is readable. */
   readonly isExact: boolean;
+  /** Set if the topics that they match are readable unless they belong to another customer's device. */
+  readonly isByDevice?: true;
 }
 
 export interface Access {
@@ -93,6 +95,12 @@ export interface Access {
    * A filter that is denied altogether stays whole, because a rule is then probably missing.
    */
   readableParts(principal: Principal, filter: string, kafkaTopic: string): ReadableParts | undefined;
+  /** Whether any rule has `{device}`. */
+  readonly hasDeviceRules: boolean;
+  /** The principal's customer, if only rules with `{device}` let it read matches of the filter. */
+  confiningCustomer(principal: Principal, filter: string): string | undefined;
+  /** The customers whose devices are levels of the topic. No rule with `{device}` matches it for any other. */
+  customersIn(mqttTopic: string): readonly string[];
   /** Whether the principal may connect with an MQTT client ID. An ID that no rule restricts is allowed. */
   allowsClientId(principal: Principal, clientId: string): boolean;
   /** Returns the check for records that Kafka or HTTP writes to a topic, or undefined if none can be denied. */

@@ -21,7 +21,7 @@ export function narrowFilter(
   return isTopicName(filter) ? undefined : subscriber.readableParts(filter, kafkaTopic);
 }
 
-/** Whether a denied message matches none of the narrowed filters. */
+/** Whether a denied message matches none of the narrowed filters, or is another customer's. */
 export function isForOthers(
   subscriber: RestrictedSubscriber,
   mqttTopic: string,
@@ -32,7 +32,8 @@ export function isForOthers(
   for (const filter of subscriber.subscriptions.keys()) {
     if (isShared(filter) || !matchesFilter(filter, mqttTopic)) continue;
     const parts = narrowFilter(subscriber, filter, kafkaTopic);
-    if (parts === undefined || parts.filters.some((part) => matchesFilter(part, mqttTopic))) return false;
+    if (parts === undefined) return false;
+    if (!parts.isByDevice && parts.filters.some((part) => matchesFilter(part, mqttTopic))) return false;
     isExcluded = true;
   }
   return isExcluded;

@@ -327,6 +327,10 @@ export class Session implements Recipient {
     return !this.#access.enforced || this.#access.allowsMqtt(this.principal, 'read', mqttTopic, kafkaTopic);
   }
 
+  confiningCustomer(filter: string): string | undefined {
+    return this.#access.confiningCustomer(this.principal, filter);
+  }
+
   readableParts(filter: string, kafkaTopic: string): ReadableParts | undefined {
     return this.#access.readableParts(this.principal, filter, kafkaTopic);
   }

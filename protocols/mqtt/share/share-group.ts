@@ -155,6 +155,10 @@ export class SharedGroup extends Session implements LeaseOwner {
     return undefined;
   }
 
+  override confiningCustomer(): string | undefined {
+    return undefined;
+  }
+
   /** The group keeps its position while no connected member may use its filter. */
   override holdsDenied(): boolean {
     const { hub, mayJoin } = this.#options;

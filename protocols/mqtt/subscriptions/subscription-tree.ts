@@ -63,6 +63,8 @@ export interface TreeMatch<Item extends Subscription<unknown>> {
 export class SubscriptionTree<Item extends Subscription<unknown>> {
   /** The sum of {@link subscriptionBytesMax} by user. */
   readonly bytesByOwner = new FairShare(Number.POSITIVE_INFINITY);
+  /** Leaves out of {@link find} the subscriptions to which a topic can never be delivered. See {@link outdateMatches}. */
+  select: ((subscriptions: Item[], topic: string) => Item[]) | undefined;
   readonly #root: Node<Item> = newNode(undefined, '');
   readonly #shapes = new FilterShapes();
   readonly #ownerOf: (subscriber: Item['subscriber']) => Owner;
@@ -162,7 +164,7 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
 
   /** Returns all matching subscriptions, in no particular order. Unlike {@link find}, its cost has no small bound. */
   match(topic: string): Item[] {
-    const { subscriptions, deferred } = this.find(topic);
+    const { subscriptions, deferred } = this.#findAll(topic);
     const levels = topic.split('/');
     for (const bySubscriber of deferred)
       for (const byFilter of bySubscriber.values())
@@ -179,7 +181,18 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     );
   }
 
+  /** Call when {@link select} may give other results. */
+  outdateMatches(): void {
+    this.#version++;
+  }
+
   find(topic: string): TreeMatch<Item> {
+    const match = this.#findAll(topic);
+    const subscriptions = this.select?.(match.subscriptions, topic) ?? match.subscriptions;
+    return subscriptions === match.subscriptions ? match : { subscriptions, deferred: match.deferred };
+  }
+
+  #findAll(topic: string): TreeMatch<Item> {
     const match: TreeMatch<Item> = { subscriptions: [], deferred: [] };
     // A leading wildcard does not match topics that start with `$` [MQTT-4.7.2-1].
     const isDollarTopic = topic.startsWith('$');

@@ -1,6 +1,7 @@
 // Decides access from a snapshot of the rules and mappings. The order is: the admin role, deny rules, allow rules, the
 // other roles, and denial by default.
 
+import { customerOfUser } from '../../../protocols/access/customers.ts';
 import { isBridgeStateTopic } from '../../../protocols/mapping/bridge-names.ts';
 import type { Mappings } from '../../../protocols/mapping/mappings.ts';
 import { OVERFLOW_TOPIC } from '../../../protocols/mapping/overflow-topic.ts';
@@ -17,6 +18,7 @@ import type {
   Role,
 } from '../../../protocols/port/index.ts';
 import { DELAY_TOPIC, DELAYED_PREFIX, parseDelayedName } from '../../../protocols/records/delay-topic.ts';
+import { hasDeviceLevel } from '../../config/definitions/access-rule.ts';
 import { isReservedTopicName } from '../../config/definitions/topic-names.ts';
 import type { DeviceOwners } from '../service.ts';
 import { ClientIdRestrictions } from './client-ids.ts';
@@ -36,6 +38,8 @@ const UNLISTED = '\0';
 
 export class Policy {
   readonly mappings: Mappings;
+  readonly hasDeviceRules: boolean;
+  readonly #ownerOf: DeviceOwners['ownerOf'] | undefined;
   readonly #rules: RuleSet;
   readonly #clientIds: ClientIdRestrictions;
   readonly #userRole: (user: string) => Role | undefined;
@@ -50,6 +54,8 @@ export class Policy {
     ownerOf?: DeviceOwners['ownerOf'],
   ) {
     this.mappings = mappings;
+    this.hasDeviceRules = rules.some(hasDeviceLevel);
+    this.#ownerOf = ownerOf;
     this.#rules = new RuleSet(rules, mappings.rules, isDevice, ownerOf);
     this.#clientIds = new ClientIdRestrictions(rules, isDevice);
     this.#userRole = roleOf;
@@ -196,6 +202,29 @@ export class Policy {
       return mqttRule ?? this.anyResource(query, 'topic', (name) => mayStore(name, pattern, rules));
     const verdicts = topics.map((name) => this.#byName(query, 'topic', name) ?? mqttRule);
     return verdicts.find(isAllowed) ?? verdicts[0];
+  }
+
+  /** See `Access.confiningCustomer`. */
+  confiningCustomer(principal: Principal, filter: string): string | undefined {
+    const customer = customerOfUser(principal);
+    if (customer === undefined || this.roleOf(principal) !== undefined) return undefined;
+    const query: Query = { principal, operation: 'read' };
+    const pattern = filterPattern(filter);
+    const findAllow = (isByDevice: boolean) =>
+      this.#rules.byFilter(
+        query,
+        'allow',
+        filter,
+        (name, rule) => hasDeviceLevel(rule) === isByDevice && intersects(filterPattern(name), pattern),
+      );
+    // Earlier mapping rules can have stored the filter's messages in any Kafka topic.
+    const otherAllow = findAllow(false) ?? this.#rules.scan(query, 'allow', 'topic', () => true);
+    return otherAllow === undefined && findAllow(true) !== undefined ? customer : undefined;
+  }
+
+  /** See `Access.customersIn`. */
+  customersIn(mqttTopic: string): string[] {
+    return mqttTopic.split('/').flatMap((level) => this.#ownerOf?.(level) ?? []);
   }
 
   /** See `Access.readableParts`. */

@@ -32,15 +32,19 @@ export function findReadableParts(
     return hasDenials(filter) ? { filters: [filter], isExact: false } : undefined;
   const parts = new Set<string>();
   let isExact = true;
+  let isByDevice = false;
   rules.byFilter(query, 'allow', filter, (name, rule) => {
     const part = intersection(filterPattern(name), pattern);
     if (part === undefined) return false;
     // The search checks a rule's address only after this condition.
-    isExact &&= rule.from === undefined && !hasDeviceLevel(rule);
+    isExact &&= rule.from === undefined;
+    isByDevice ||= hasDeviceLevel(rule);
     return parts.add(filterOf(part)).size > PARTS_MAX;
   });
   if (parts.size > PARTS_MAX) return { filters: [filter], isExact: false };
-  return { filters: [...parts], isExact: isExact && ![...parts].some(hasDenials) };
+  const filters = [...parts];
+  isExact &&= !filters.some(hasDenials);
+  return isExact && isByDevice ? { filters, isExact: false, isByDevice: true } : { filters, isExact };
 }
 
 function filterOf({ levels, hasMultiLevelWildcard }: Pattern): string {

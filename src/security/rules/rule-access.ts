@@ -186,6 +186,18 @@ export class RuleAccess implements Access {
     return this.#filters.set(principal, key, { parts }, bytes).parts;
   }
 
+  get hasDeviceRules(): boolean {
+    return this.policy.hasDeviceRules;
+  }
+
+  confiningCustomer(principal: Principal, filter: string): string | undefined {
+    return this.policy.confiningCustomer(principal, filter);
+  }
+
+  customersIn(mqttTopic: string): readonly string[] {
+    return this.policy.customersIn(mqttTopic);
+  }
+
   allowsClientId(principal: Principal, clientId: string): boolean {
     const verdict = this.policy.clientId(principal, clientId);
     return verdict === 'open' || isAllowed(verdict);

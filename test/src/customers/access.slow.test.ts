@@ -1,7 +1,7 @@
 import { Kafka, logLevel } from 'kafkajs';
 import { describe, expect, test } from 'vitest';
 import { eventually } from '../../helpers/wait.ts';
-import { MODES, startFleet } from './fixture.ts';
+import { MODES, openFleet, startFleet, tokenOf } from './fixture.ts';
 
 const devicesIn = (text: unknown) => [...new Set(JSON.stringify(text).match(/\b[ab]-\d+/g))];
 
@@ -38,6 +38,11 @@ describe.each(MODES)('%s', { timeout: 90_000 }, (mode) => {
       await reader.receives('readings/a-1/end 2');
       expect([devicesIn(reader.received), new Set(reader.received).size]).toEqual([['a-1'], 101]);
     }
+    // Another customer's messages are no loss.
+    for (const { options } of readers)
+      expect((await fleet.api(`mqtt/devices/${options.clientId}`)).body.counters).toMatchObject({
+        dropped: 0,
+      });
     for (const path of [
       'mqtt/last-values?filter=%23',
       'series?filter=readings/%2B/1&from=-1h&step=1h',
@@ -102,4 +107,16 @@ describe.each(MODES)('%s', { timeout: 90_000 }, (mode) => {
     expect(former.received).toEqual([...Array(3).fill('readings/a-1 before'), 'readings/a-10 end']);
     expect(next.received).toEqual(['readings/b-1 own', 'readings/a-1 after']);
   });
+});
+
+test('a token logs in as CUSTOMER/USER, and cannot pose as that without the claim', async () => {
+  const { authenticator } = (await openFleet('one node')).nodes[0].broker.hub;
+  const nameOf = async (claims: object) =>
+    (await authenticator.jwt({ listener: 'mqtt', remoteAddress: '' }, await tokenOf(claims))).principal?.name;
+  expect(await nameOf({ sub: 'ann', org: 'acme' })).toBe('acme/ann');
+  expect(await nameOf({ sub: 'ann', org: 7 })).toBe('7/ann');
+  expect(await nameOf({ sub: 'ann' })).toBe('ann');
+  expect(await nameOf({ sub: 'acme/ann' })).toBeUndefined();
+  for (const org of ['', 'acme/east', ['acme'], null])
+    expect(await nameOf({ sub: 'admin', org }), String(org)).toBeUndefined();
 });
