@@ -1,4 +1,5 @@
 // Builds a data directory from a backup archive.
+
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { RestoreTarget } from '../../storage/backup/index.ts';
@@ -7,7 +8,9 @@ import { emptyInspectionTotals, type Finding, Findings, verifyLog } from '../../
 import { USERS_PREFIX } from '../security/service.ts';
 import { readArchive } from './archive.ts';
 import { type BackupDescription, featuresOf } from './format.ts';
+import { applyLedger, type LedgerOutcome } from './ledger/restore.ts';
 import { readOutputNames } from './outputs.ts';
+import type { Repository } from './points/repository.ts';
 import { userTopicIds, writeRestoredMetadata } from './restored-metadata.ts';
 import { defaultSkip, WriteRate } from './skipped-offsets.ts';
 
@@ -29,6 +32,8 @@ export interface RestoreOptions {
   onOutputs?(names: readonly string[] | undefined): void;
   /** Called if the backup has users that were created at run time, such as devices. */
   onLogins?(): void;
+  /** Called if the hub has assigned devices to customers. */
+  onLedger?(outcome: LedgerOutcome): void;
 }
 
 /** On failure, removes what it has written. @throws BackupError, StorageError or a file system error */
@@ -58,6 +63,7 @@ export async function restoreInto(
   writeLogs: (
     target: RestoreTarget,
   ) => Promise<{ description: BackupDescription; logDirectories: Iterable<string> }>,
+  repository?: Repository,
 ): Promise<BackupDescription> {
   const target = await RestoreTarget.open(path.resolve(dataDirectory), options.volumes);
   try {
@@ -72,13 +78,24 @@ export async function restoreInto(
       options.onSkipped?.(count);
       return count;
     });
-    await writeRestoredMetadata(target.metaDirectory, description, gaps, options.acceptsShorterRetention);
+    const { metadata, outcome } = await applyLedger(description, repository);
+    await writeRestoredMetadata(
+      target.metaDirectory,
+      { ...description, metadata },
+      gaps,
+      options.acceptsShorterRetention,
+    );
     if (options.isTrial) await target.markAsTrial();
     options.onOutputs?.(readOutputNames(description.metadata));
     if (description.metadata.some(({ key }) => key.startsWith(USERS_PREFIX))) options.onLogins?.();
+    if (outcome !== undefined) options.onLedger?.(outcome);
     await target.writeClock(description.clock, createdAtMs);
     const { clusterId, nodeId } = description;
-    const features = [...featuresOf(description), ...(options.isTrial ? (['trial'] as const) : [])];
+    const features = [
+      ...featuresOf(description),
+      ...(options.isTrial ? (['trial'] as const) : []),
+      ...(outcome ? (['customers'] as const) : []),
+    ];
     await target.commit({ clusterId, nodeId, diskId: randomUUID(), previousStopWasClean: false, features });
     return description;
   } catch (error) {

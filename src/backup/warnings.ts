@@ -5,7 +5,15 @@ const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const EVENT_MS = 24 * HOUR_MS;
 
-type Kind = 'gap' | 'generation' | 'damage' | 'missed-point' | 'pruning' | 'shared-disk' | 'versions';
+type Kind =
+  | 'gap'
+  | 'generation'
+  | 'damage'
+  | 'ledger'
+  | 'missed-point'
+  | 'pruning'
+  | 'shared-disk'
+  | 'versions';
 
 export class Warnings {
   readonly #clock: Clock;

@@ -15,6 +15,7 @@ export function createBackupService({ hub, node, config: initial }: ServiceConte
     openSource: openPointSource,
     clusterId: hub.cluster.clusterId,
     isTrial,
+    metaStore: node.metaStore,
     clock,
     random,
     log,

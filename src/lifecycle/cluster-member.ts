@@ -107,6 +107,7 @@ export async function openClusterMember(
     openPointSource: async () =>
       (await import('../cluster/backup/cluster-source.ts')).clusterSource(node.backupParts),
     store,
+    metaStore: metadata,
     hub: node.hub,
     security,
     get config() {

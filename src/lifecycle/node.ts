@@ -9,7 +9,7 @@ import type {
   MetricSink,
   Random,
 } from '../../protocols/port/index.ts';
-import type { FileSystem, LogStore } from '../../storage/index.ts';
+import type { FileSystem, LogStore, MetaStore } from '../../storage/index.ts';
 import type { Backups } from '../backup/backups.ts';
 import type { PointSource } from '../backup/point-source.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
@@ -28,6 +28,7 @@ export type OnClose = (name: string, work: () => Promise<void>, kind?: 'store') 
 
 export interface OpenNode {
   readonly store: LogStore;
+  readonly metaStore: MetaStore;
   readonly hub: LocalHub;
   readonly security: RunningSecurity;
   readonly backups: Backups;

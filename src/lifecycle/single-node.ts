@@ -128,6 +128,7 @@ export async function openSingleNode(
     openPointSource: async () =>
       (await import('../backup/local-source.ts')).localSource(hub, store, metaStore),
     store,
+    metaStore,
     hub,
     security,
     onListening: async () => {

@@ -44,6 +44,8 @@ const CONDITIONS: Record<string, string> = {
     'In the last 15 minutes, a Kafka client sent a request in a [version](../guides/kafka.md#apis-and-versions) that is too old. The client may report only `EOF`',
   'mapping-key-unmatched':
     'In the last hour, the key of a record did not fit the `out` rule of its topic, so the record missed its device',
+  'assignments-unconfirmed':
+    'A restore could not read the later assignments, so `{device}` matches nothing. [Confirm them](../operations/customers.md#after-a-restore).',
   'old-passwords-ending':
     'Devices have not used their new password, and the [old one ends](../operations/device-logins.md#changing-a-password) within three days',
   'publishes-waiting': 'MQTT publishes wait to be stored. The log event `mqtt-publish-waiting` has the cause',

@@ -48,7 +48,7 @@ export function customerRoutes(server: HttpServer, target: AdminTarget): void {
         customer: body.customer ?? undefined,
         history: body.history,
       });
-      return { results };
+      return { results, isBackedUp: await target.continuousBackup?.storeLedger() };
     },
   });
 
@@ -64,7 +64,7 @@ export function customerRoutes(server: HttpServer, target: AdminTarget): void {
       const { customers } = requireLogins(target);
       const wasConfirmed = customers.isConfirmed;
       requireSuccess(await customers.confirm(principal));
-      await refreshAllNodes(hub);
+      await Promise.all([refreshAllNodes(hub), target.continuousBackup?.storeLedger()]);
       return { wasConfirmed };
     },
   });

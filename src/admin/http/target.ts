@@ -25,7 +25,7 @@ export interface AdminTarget {
   readonly startedAtMs: number;
   readonly backlogs?: Pick<Backlogs, 'list'> | undefined;
   readonly backups?: Backups | undefined;
-  readonly continuousBackup?: Pick<ContinuousBackup, 'status' | 'keepPoint'> | undefined;
+  readonly continuousBackup?: Pick<ContinuousBackup, 'status' | 'keepPoint' | 'storeLedger'> | undefined;
   readonly groups: GroupAdmin;
   readonly transactions: TransactionAdmin;
   /** Undefined if the MQTT front end is not running. */

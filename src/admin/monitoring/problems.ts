@@ -118,6 +118,7 @@ const NODE_CHECKS: readonly Check[] = [
   idleGroups,
   failedLogins,
   endingPasswords,
+  unconfirmedAssignments,
   deniedRequests,
   loginService,
   droppedMessages,
@@ -691,6 +692,15 @@ function* failedLogins({ target, lastMinute }: CheckContext): Generator<Problem>
     `failed logins in the last minute: ${failed}, the last from ${source}`,
     link,
   );
+}
+
+function* unconfirmedAssignments({ target: { hub } }: CheckContext): Generator<Problem> {
+  if (hub.users.deviceLogins?.customers.isConfirmed === false)
+    yield error(
+      'assignments-unconfirmed',
+      'customers see no device, because a restore may have undone assignments. Check "polylog devices logins", and run "polylog devices assign --confirm"',
+      pageLink('devices'),
+    );
 }
 
 function* endingPasswords({ target: { hub } }: CheckContext): Generator<Problem> {

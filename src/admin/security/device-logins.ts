@@ -132,6 +132,10 @@ const resultsSchema = z
     isSettled: z.boolean().optional().meta({
       description: 'False if the logins are stored, but the hub is still creating or ending the sessions.',
     }),
+    isBackedUp: z.boolean().optional().meta({
+      description:
+        'False if the assignments are in effect, but not yet in the backup target. A restore could undo them.',
+    }),
     results: z.array(
       z.strictObject({
         name: z.string(),

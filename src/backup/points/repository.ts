@@ -57,8 +57,13 @@ export class Repository {
     return points;
   }
 
-  async encodeManifest({ key }: PointName, manifest: Manifest): Promise<Buffer> {
-    const document = await encodeDocument(manifest);
+  encodeManifest({ key }: PointName, manifest: Manifest): Promise<Buffer> {
+    return this.encodeDocument(key, manifest);
+  }
+
+  /** Encodes an object that has its own hash. */
+  async encodeDocument(key: string, value: object): Promise<Buffer> {
+    const document = await encodeDocument(value);
     const bytes = Buffer.concat([
       MAGIC,
       Buffer.of(POINT_FORMAT_VERSION),
@@ -70,7 +75,14 @@ export class Repository {
 
   /** @throws BackupError, TargetError */
   async readManifest({ key }: PointName): Promise<Manifest> {
-    const object = await this.#get(key, { offset: 0, length: MANIFEST_BYTES_MAX });
+    const { data } = manifestSchema.safeParse(await this.readDocument(key, MANIFEST_BYTES_MAX));
+    if (data === undefined) throw new DamagedObject(key, 'is not a valid manifest');
+    return data;
+  }
+
+  /** Reads an object of {@link encodeDocument}. @throws BackupError, TargetError */
+  async readDocument(key: string, bytesMax: number): Promise<unknown> {
+    const object = await this.#get(key, { offset: 0, length: bytesMax });
     const bytes = object.subarray(0, -HASH_BYTES);
     if (bytes.length < HEADER_BYTES || !manifestHash(key, bytes).equals(object.subarray(-HASH_BYTES)))
       throw new DamagedObject(key, 'is truncated or altered');
@@ -81,10 +93,7 @@ export class Repository {
         `the restore point has format version ${version}, but this release supports up to ${POINT_FORMAT_VERSION}; upgrade to a newer release`,
       );
     this.#checkKeyId(bytes.subarray(MAGIC.length + 1, HEADER_BYTES));
-    const document = await decodeDocument(await this.#decrypt(key, key, bytes.subarray(HEADER_BYTES)));
-    const { data } = manifestSchema.safeParse(document);
-    if (data === undefined) throw new DamagedObject(key, 'is not a valid manifest');
-    return data;
+    return decodeDocument(await this.#decrypt(key, key, bytes.subarray(HEADER_BYTES)));
   }
 
   async encodeSection(

@@ -1,8 +1,10 @@
 // `polylog restore`. It needs no running hub and no configuration.
+
 import fs from 'node:fs/promises';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { readArchive } from '../../backup/archive.ts';
+import type { LedgerOutcome } from '../../backup/ledger/restore.ts';
 import { type RestoreOptions, restoreBackup } from '../../backup/restore.ts';
 import { overlappingVolumes } from '../../config/volumes.ts';
 import { CommandError } from '../command-error.ts';
@@ -58,6 +60,7 @@ export async function restore(
   }
   let outputs: readonly string[] | undefined;
   let hasLogins = false;
+  let ledger: LedgerOutcome | undefined;
   let skippedOffsets: SkippedOffsets | undefined;
   const options: RestoreOptions = {
     isTrial: flags.trial,
@@ -72,6 +75,9 @@ export async function restore(
     },
     onLogins: () => {
       hasLogins = true;
+    },
+    onLedger: (outcome) => {
+      ledger = outcome;
     },
     volumes: new Map(volumes.map((volume) => [volume.name, volume.path])),
     onVerifying: (bytes) => progress.update(() => `verified ${formatByteCount(bytes)}`),
@@ -93,12 +99,20 @@ export async function restore(
     point?: string;
   }): number => {
     const name = `${describeBackup(backup)}${backup.point ? ` (point ${backup.point})` : ''}`;
-    print(io, flags, { ...backup, directory, isTrial: flags.trial, outputs, skippedOffsets }, () =>
-      directory === undefined
-        ? `The backup of ${name} matches its checksums.\n`
-        : `Restored ${name} to ${directory}${backup.nodeCount === undefined ? '' : `, as node ${backup.nodeId}`}.\n${describeSkip(skippedOffsets)}${describeTakeover(flags, outputs)}`,
+    print(
+      io,
+      flags,
+      { ...backup, directory, isTrial: flags.trial, outputs, skippedOffsets, assignments: ledger },
+      () =>
+        directory === undefined
+          ? `The backup of ${name} matches its checksums.\n`
+          : `Restored ${name} to ${directory}${backup.nodeCount === undefined ? '' : `, as node ${backup.nodeId}`}.\n${describeSkip(skippedOffsets)}${describeLedger(ledger)}${describeTakeover(flags, outputs)}`,
     );
     if (hasLogins) io.err(OLD_LOGINS_WARNING);
+    if (ledger?.doubt !== undefined)
+      io.err(
+        `warning: later assignments of devices may be missing: ${ledger.doubt}.\nCustomers see no device until you have checked polylog devices logins, and run polylog devices assign --confirm.\n`,
+      );
     return EXIT.done;
   };
   if (/^[a-z][a-z0-9]+:\/\//i.test(file)) {
@@ -140,6 +154,10 @@ export async function restore(
 function describeSkip({ min, max }: SkippedOffsets = { min: 0, max: 0 }): string {
   if (max === 0) return '';
   return `Each partition skips ${min === max ? max : `${min} to ${max}`} offsets, so that new records do not reuse those of lost ones.\n`;
+}
+
+function describeLedger(ledger: LedgerOutcome | undefined): string {
+  return ledger?.appliedCount ? `Later changes of devices' customers applied: ${ledger.appliedCount}.\n` : '';
 }
 
 function describeTakeover(

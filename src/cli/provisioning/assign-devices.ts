@@ -42,8 +42,12 @@ export async function assignDevices(
   const devices = [...(await requestedNames(operands, options, io))].map((name) => ({ name }));
   const request = { devices, customer, history: options.keepHistory && 'keep' };
   const results: Result[] = [];
+  let isBackedUp = true;
   const outcomes = await sendDevices(admin, 'assign', request, io, {
     onResult: (result) => results.push(result),
+    onNotBackedUp: () => {
+      isBackedUp = false;
+    },
   });
   if (options.output === 'json') await io.write(results.map((each) => `${JSON.stringify(each)}\n`).join(''));
   else {
@@ -61,6 +65,10 @@ export async function assignDevices(
       ),
     );
   rejectSkipped(outcomes, REASONS, io);
+  if (!isBackedUp)
+    throw new CommandError(
+      'The assignments are in effect, but not in the backup target, so a restore could undo them. The hub keeps trying; see polylog status.',
+    );
 }
 
 function warnOfLeftovers(results: readonly Result[], io: CliIo): void {

@@ -47,6 +47,8 @@ export async function listLogins(
 interface SendHooks {
   /** Tells what an incomplete run has done. */
   describeStop?(outcomes: Outcomes): string;
+  /** Called if the backup target lacks a request's changes. */
+  onNotBackedUp?(): void;
   onResult?(result: DeviceResults['results'][number]): void;
 }
 
@@ -59,7 +61,7 @@ export async function sendDevices(
     ...options
   }: { readonly devices: readonly { readonly name: string }[]; readonly [option: string]: unknown },
   io: CliIo,
-  { describeStop, onResult }: SendHooks = {},
+  { describeStop, onResult, onNotBackedUp }: SendHooks = {},
 ): Promise<Outcomes> {
   const progress = new Progress(io);
   const outcomes: Outcomes = new Map();
@@ -76,10 +78,14 @@ export async function sendDevices(
       if (interrupted?.aborted) throw new CommandError('Interrupted.');
       const batch = devices.slice(start, start + DEVICES_PER_REQUEST);
       if (action !== 'check') unconfirmedCount = batch.length;
-      const { results, isSettled } = await admin.request<DeviceResults>('POST', `${LOGINS_PATH}:${action}`, {
-        body: { devices: batch, ...options },
-        signal: AbortSignal.timeout(TIMEOUT_MS),
-      });
+      const { results, isSettled, isBackedUp } = await admin.request<DeviceResults>(
+        'POST',
+        `${LOGINS_PATH}:${action}`,
+        {
+          body: { devices: batch, ...options },
+          signal: AbortSignal.timeout(TIMEOUT_MS),
+        },
+      );
       unconfirmedCount = 0;
       for (const result of results) {
         const { name, outcome, sessionError } = result;
@@ -87,6 +93,7 @@ export async function sendDevices(
         outcomes.set(name, outcome);
         if (sessionError !== undefined) sessionErrors.set(name, sessionError);
       }
+      if (isBackedUp === false) onNotBackedUp?.();
       if (isSettled === false)
         io.err(
           `warning: the hub is still updating the sessions of ${shortList(results.map(({ name }) => name))}. Before you send them commands, check polylog devices list.\n`,

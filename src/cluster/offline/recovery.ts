@@ -3,9 +3,11 @@
 //   1. The first run marks the cluster record, or creates it marked, which keeps nodes from starting.
 //   2. Each run imports its node's copy of the layout if that is the newest so far, and stores a survey of its logs.
 //   3. The last run chooses the leaders, raises epochs and counters, and removes the mark.
+
 import { counterKeyOf, type LogStore } from '../../../storage/index.ts';
 import { type LayoutCopy, readNodeIdentity, StoredTopics } from '../../../storage/replica/index.ts';
 import { isSecured } from '../../config/security-mode.ts';
+import { LEDGER_PREFIX, UNCONFIRMED_KEY } from '../../security/ledger.ts';
 import { LEASE_EXPIRY_MARGIN_MS } from '../membership/admission.ts';
 import { isLayoutKey, isSupplementKey, layoutRevisionOf } from '../membership/layout.ts';
 import { findRollback, UNCONFIRMED_MESSAGE } from '../membership/revision-floor.ts';
@@ -282,6 +284,8 @@ class Recovery {
         value: { ...cluster, featureLevel, generation, retiredBrokerEpochs: brokerEpochs },
       },
       { key: SETTINGS_KEY, value: { ...settings, isSecured: isSecured(config) } },
+      // A snapshot of etcd can have a device's former customer.
+      ...(metadata.cachedList(LEDGER_PREFIX).length > 0 ? [{ key: UNCONFIRMED_KEY, value: true }] : []),
       CATALOG_WRITE,
     ]);
     await this.#writer.replace('deleting the surveys', (key) => key.startsWith(SURVEY_PREFIX), []);

@@ -1,0 +1,186 @@
+import { randomBytes } from 'node:crypto';
+import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { readLedger } from '../../../src/backup/ledger/objects.ts';
+import { openRepository } from '../../../src/backup/open-repository.ts';
+import { openMetaStore } from '../../../storage/index.ts';
+import { temporaryDirectory } from '../../helpers/hub-process.ts';
+import { eventually } from '../../helpers/wait.ts';
+import { startMockS3 } from '../backup/targets/s3-servers.ts';
+import { captureCommand } from '../cli/run-command.ts';
+import { type Fleet, MODES, openFleet, startFleet } from './fixture.ts';
+
+function newDirectory(): string {
+  const { path, remove } = temporaryDirectory();
+  onTestFinished(remove);
+  return path;
+}
+
+function directoryTarget() {
+  const path = join(newDirectory(), 'nas');
+  mkdirSync(path);
+  const objects = () =>
+    readdirSync(join(path, 'ledger'), { recursive: true, withFileTypes: true })
+      .filter((entry) => entry.isFile())
+      .map((entry) => join(entry.parentPath, entry.name));
+  return {
+    path,
+    objects,
+    source: `file://${path}`,
+    toml: `[backup]\nurl = "file://${path}"\ninterval = "1h"\n`,
+  };
+}
+
+async function takePoint(fleet: Fleet): Promise<string> {
+  const outcome = await fleet.nodes[0].broker.continuousBackup.keepPoint(30_000);
+  expect(outcome).toHaveProperty('id');
+  return outcome.id;
+}
+
+async function restore(source: string, toml = '', environment = {}) {
+  const directory = newDirectory();
+  const command = `restore ${source.replace(/ |$/, ' data$&')}`;
+  const result = await captureCommand(command, '', { workingDirectory: directory, environment });
+  expect(result.exitCode, result.err).toBe(0);
+  return { ...result, ...(await openFleet('one node', { directory, toml })) };
+}
+
+/** The customers that may read the readings of a-1. */
+const readersOf = ({ nodes: [{ broker }] }: Fleet) =>
+  ['acme', 'borg'].filter((customer) =>
+    broker.hub.access.allowsMqtt(
+      { name: `${customer}/ann`, listener: '', remoteAddress: '' },
+      'read',
+      'readings/a-1',
+      'readings',
+    ),
+  );
+
+async function move(fleet: Fleet): Promise<void> {
+  const assignment = { devices: [{ name: 'a-1' }], customer: 'borg' };
+  expect((await fleet.api('device-logins:assign', assignment)).body).toMatchObject({
+    results: [{ outcome: 'changed' }],
+    isBackedUp: true,
+  });
+}
+
+test.for(MODES)(
+  'a restore applies later moves and removals, also twice (%s)',
+  { timeout: 120_000 },
+  async (mode) => {
+    const { source, toml } = directoryTarget();
+    const fleet = await startFleet(mode, { toml });
+    const point = await takePoint(fleet);
+    await fleet.polylog('devices remove b-1');
+    await move(fleet);
+    await fleet.stop();
+
+    const first = await restore(`${source} --from ${point}`, toml);
+    expect(first.out).toContain("Later changes of devices' customers applied: 2.");
+    expect([await first.customers(), readersOf(first)]).toEqual([
+      { 'a-1': 'borg', 'a-10': 'borg' },
+      ['borg'],
+    ]);
+    await first.polylog('devices assign a-10 --none');
+    await first.stop();
+    expect(await (await restore(`${source} --from ${point}`)).customers()).toEqual({ 'a-1': 'borg' });
+  },
+);
+
+test('a restore from an encrypted bucket applies a later move', async () => {
+  const { endpoint, accessKeyId, secretAccessKey } = await startMockS3();
+  const keyFile = join(newDirectory(), 'backup.key');
+  writeFileSync(keyFile, randomBytes(32).toString('hex'), { mode: 0o600 });
+  const settings = {
+    url: 's3://backups/hub',
+    endpoint,
+    key_file: keyFile,
+    interval: '1h',
+    access_key_id: accessKeyId,
+    secret_access_key: secretAccessKey,
+  };
+  const lines = Object.entries(settings).map(([key, value]) => `${key} = "${value}"\n`);
+  const fleet = await startFleet('one node', { toml: `[backup]\n${lines.join('')}` });
+  const point = await takePoint(fleet);
+  await move(fleet);
+  const environment = {
+    POLYLOG_BACKUP_ACCESS_KEY_ID: accessKeyId,
+    POLYLOG_BACKUP_SECRET_ACCESS_KEY: secretAccessKey,
+  };
+  const source = `s3://backups/hub --from ${point} --endpoint ${endpoint} --key-file ${keyFile} --trial`;
+  expect(readersOf(await restore(source, '', environment))).toEqual(['borg']);
+});
+
+test.for(['damaged', 'lost', 'archive'])('customers see nothing until a confirmation (%s)', async (fault) => {
+  const { path, objects, source, toml } = directoryTarget();
+  const fleet = await startFleet('one node', { toml });
+  const point = `${source} --from ${await takePoint(fleet)}`;
+  const archive = join(path, '..', 'hub.tar');
+  expect(await fleet.polylog(`backup ${archive}`)).toMatchObject({ exitCode: 0 });
+  await move(fleet);
+  await fleet.stop();
+  const [object, ...others] = objects();
+  expect(others).toEqual([]);
+  if (fault === 'damaged') writeFileSync(object, readFileSync(object).subarray(1));
+  if (fault === 'lost') rmSync(object);
+
+  const restored = await restore(fault === 'archive' ? archive : point, toml);
+  expect([restored.err, readersOf(restored)]).toEqual([expect.stringContaining('assign --confirm'), []]);
+  expect((await restored.api('problems')).body.items).toContainEqual(
+    expect.objectContaining({ kind: 'assignments-unconfirmed' }),
+  );
+  // The unconfirmed hub must not pass its old assignments off as the record.
+  await restored.nodes[0].broker.continuousBackup.storeLedger();
+  expect(readersOf(await restore(`${point} --trial`))).toEqual(fault === 'archive' ? ['borg'] : []);
+
+  await move(restored);
+  expect(readersOf(restored)).toEqual([]);
+  expect(await restored.polylog('devices assign --confirm')).toMatchObject({ exitCode: 0, err: '' });
+  expect(readersOf(restored)).toEqual(['borg']);
+  expect(readersOf(await restore(`${point} --trial`))).toEqual(['borg']);
+});
+
+test('an assignment fails loudly while the target is unavailable, and is stored later', async () => {
+  const { path, source, toml } = directoryTarget();
+  const fleet = await startFleet('one node', { toml });
+  const point = await takePoint(fleet);
+  renameSync(path, `${path}.away`);
+  expect(await fleet.polylog('devices assign a-1 --customer borg')).toMatchObject({
+    exitCode: 1,
+    err: expect.stringContaining('a restore could undo them'),
+  });
+  const warning = () => fleet.nodes[0].broker.continuousBackup.status().warning ?? '';
+  expect([readersOf(fleet), warning()]).toEqual([['borg'], expect.stringContaining('latest assignments')]);
+  renameSync(`${path}.away`, path);
+  await eventually(() => expect(warning()).not.toContain('latest assignments'));
+  expect(readersOf(await restore(`${source} --from ${point} --trial`))).toEqual(['borg']);
+});
+
+test('a hub without customers writes no ledger, and needs no confirmation', async () => {
+  const { path, source, toml } = directoryTarget();
+  const fleet = await openFleet('one node', { toml });
+  await fleet.add(['a-1']);
+  await fleet.polylog('devices remove a-1');
+  await takePoint(fleet);
+  await fleet.stop();
+  expect(readdirSync(path)).not.toContain('ledger');
+  expect((await restore(source)).err).not.toContain('--confirm');
+});
+
+test('reads the stored forms of the ledger', async () => {
+  const repository = openRepository({ url: new URL('../../fixtures/ledger-1', import.meta.url).href });
+  const { entries } = await readLedger(repository, 'fixture').finally(() => repository.target.close());
+  const first = await openFleet('one node');
+  await first.stop();
+  const metaStore = await openMetaStore(join(first.directory, 'data', 'meta'));
+  const put = Array.from(entries, ([key, value]) => ({ key, value }));
+  await metaStore.transact({ put }).finally(() => metaStore.close());
+  const { nodes } = await openFleet('one node', { directory: first.directory });
+  const { customers } = nodes[0].broker.hub.users.deviceLogins;
+  expect(['a-1', 'moving', 'removed'].map((name) => [customers.of(name), customers.isMoving(name)])).toEqual([
+    ['acme', false],
+    [undefined, true],
+    [undefined, false],
+  ]);
+});
