@@ -68,6 +68,9 @@ it('opens the job that keeps failing', async () => {
   const send = await failingQueue('slow', { 'polylog.retry.delay.ms': '60000' });
   await send('corrupt.png');
   await ui.sees('slow/0 offset 0 1 Waits for a retry');
+  await ui.click('Delete queue');
+  await ui.sees('This forgets its backlog of 1 record');
+  await ui.confirm('Cancel');
   await ui.click('slow/0 offset 0');
   await ui.sees('corrupt.png');
 });

@@ -62,3 +62,18 @@ it('pauses and resumes the sink', async () => {
   await vi.waitFor(() => expect(endpoint.values).toEqual(['first', 'second']), 15_000);
   await ui.sees('running');
 });
+
+it('skips only the records that the preview of a reset has counted', async () => {
+  await site.api('sinks/hook:pause', {});
+  await site.api('topics/orders/records', { value: 'skipped' });
+  await ui.click('Reset');
+  await ui.fill({ 'Reset to': 'latest' });
+  await ui.click('Preview');
+  await ui.sees('The reset skips 1 record');
+  await site.api('topics/orders/records', { value: 'later' });
+  await ui.confirm('Apply reset');
+  await site.api('sinks/hook:resume', {});
+  await vi.waitFor(() => expect(endpoint.values).toEqual(['first', 'second', 'later']), 15_000);
+  const partitions = [{ topic: 'orders', partition: 1, offset: 0 }];
+  await expect(site.api('sinks/hook:reset', { to: 'latest', partitions })).rejects.toThrow('is not copied');
+});

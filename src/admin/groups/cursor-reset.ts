@@ -5,13 +5,23 @@ import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import { count, topicParam } from '../http/schemas.ts';
-import { RESET_FORMS, type ResetTarget, readResetTarget, targetOffset } from './reset-target.ts';
+import {
+  partitionKey,
+  RESET_FORMS,
+  type ResetTarget,
+  readResetTarget,
+  targetOffset,
+} from './reset-target.ts';
 
 const LOOKUP_CONCURRENCY = 32;
 
 interface Position {
   readonly partition: Partition;
   readonly offset: number;
+}
+
+interface Move extends Position {
+  readonly reset: ResetTarget;
 }
 
 interface Cursors {
@@ -28,6 +38,14 @@ export const cursorResetBody = z.strictObject({
     .max(1000)
     .optional()
     .meta({ description: 'Default: all that are copied.' }),
+  partitions: z
+    .array(z.strictObject({ topic: topicParam, partition: count, offset: count }))
+    .min(1)
+    .optional()
+    .meta({
+      description:
+        'Moves only these partitions, and overrides `to`, for example with the result of a dry run.',
+    }),
   dryRun: z.boolean().optional().meta({ description: 'Returns the result without applying it.' }),
 });
 
@@ -40,29 +58,26 @@ export const cursorResetResult = z.strictObject({
 export async function resetCursors(
   hub: Hub,
   principal: Principal,
-  { to, topics, dryRun = false }: z.output<typeof cursorResetBody>,
+  { to, topics, partitions: offsets, dryRun = false }: z.output<typeof cursorResetBody>,
   cursors: Cursors,
 ): Promise<Omit<z.output<typeof cursorResetResult>, 'name'>> {
   requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
   const reset = readResetTarget(to, hub.clock.now());
   for (const topic of topics ?? []) requireAccess(hub.access, principal, 'read', 'topic', topic);
   const stale = new Set(await hub.cluster.multiNode?.dataPlane.refreshOffsets());
-  const before = await cursors.read();
-  for (const { partition } of before) {
+  const moves = selectMoves(await cursors.read(), reset, offsets);
+  for (const { partition } of moves) {
     requireAccess(hub.access, principal, 'read', 'topic', partition.topic);
     // Offsets are clamped to the log, so a stale end would rewind the cursor.
     if (stale.has(partition) || partition.openError !== undefined)
-      throw new AdminError(
-        'not_ready',
-        `partition ${partition.topic}/${partition.partition} has no available leader`,
-      );
+      throw new AdminError('not_ready', `partition ${partitionKey(partition)} has no available leader`);
   }
-  const after = await mapConcurrently(before, LOOKUP_CONCURRENCY, (position) => resolve(position, reset));
+  const after = await mapConcurrently(moves, LOOKUP_CONCURRENCY, resolve);
   if (!dryRun) await cursors.write(after);
   const partitions = after.map(({ partition: { topic, partition }, offset }, index) => ({
     topic,
     partition,
-    before: before[index]!.offset,
+    before: moves[index]!.offset,
     after: offset,
   }));
   return { dryRun, partitions };
@@ -83,11 +98,30 @@ export function selectTopics(
   return positions.filter(({ partition }) => selected.has(partition.topic));
 }
 
-async function resolve({ partition, offset }: Position, reset: ResetTarget): Promise<Position> {
+function selectMoves(
+  positions: readonly Position[],
+  reset: ResetTarget,
+  offsets: z.output<typeof cursorResetBody>['partitions'],
+): Move[] {
+  if (offsets === undefined) return positions.map((position) => ({ ...position, reset }));
+  const byKey = new Map(positions.map((position) => [partitionKey(position.partition), position]));
+  return offsets.map((requested) => {
+    const key = partitionKey(requested);
+    const position = byKey.get(key);
+    if (position === undefined)
+      throw new AdminError('invalid_request', `partition ${key} is not copied, or is listed twice`, {
+        field: 'partitions',
+      });
+    byKey.delete(key);
+    return { ...position, reset: { kind: 'offset', count: requested.offset } };
+  });
+}
+
+async function resolve({ partition, offset, reset }: Move): Promise<Position> {
   try {
     return { partition, offset: (await targetOffset(partition, reset, offset))! };
   } catch (cause) {
-    throw new AdminError('storage', `partition ${partition.topic}/${partition.partition} cannot be read`, {
+    throw new AdminError('storage', `partition ${partitionKey(partition)} cannot be read`, {
       field: 'to',
       cause,
     });

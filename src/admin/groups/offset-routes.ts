@@ -21,12 +21,17 @@ import type { AdminTarget } from '../http/target.ts';
 import { requirePartition, requireTopic } from '../topics/errors.ts';
 import { groupError, requireGroup } from './errors.ts';
 import { uncommittedPartitions, uncommittedPartitionsSchema } from './lag.ts';
-import { RESET_FORMS, type ResetTarget, readResetTarget, targetOffset } from './reset-target.ts';
+import {
+  partitionKey,
+  RESET_BODY_BYTES_MAX,
+  RESET_FORMS,
+  type ResetTarget,
+  readResetTarget,
+  targetOffset,
+} from './reset-target.ts';
 import { groupStateSchema } from './routes.ts';
 
 const PARTITIONS_MAX = 10_000;
-/** Fits PARTITIONS_MAX entries with the longest topic name. */
-const RESET_BODY_BYTES_MAX = 4 * 1024 * 1024;
 const LOOKUP_CONCURRENCY = 32;
 /** The maximum length of a Kafka protocol string. */
 const GROUP_ID_BYTES_MAX = 32_767;
@@ -319,8 +324,4 @@ function partitionItem(
     clientId: owner?.member.clientId ?? null,
     host: owner?.member.clientHost ?? null,
   };
-}
-
-function partitionKey({ topic, partition }: GroupTopicPartition): string {
-  return `${topic}/${partition}`;
 }

@@ -10,6 +10,9 @@ export type ResetTarget =
   | { readonly kind: 'offset' | 'shift'; readonly count: number }
   | { readonly kind: 'time'; readonly timestampMs: number };
 
+/** Fits 10,000 partitions with the longest topic name. */
+export const RESET_BODY_BYTES_MAX = 4 * 1024 * 1024;
+
 export const RESET_FORMS =
   'earliest, latest, offset:N, time:T (2026-09-01T00:00:00Z, now, -1h or milliseconds), shift:N (negative to rewind)';
 
@@ -74,4 +77,8 @@ function shifted(partition: Partition, offset: number, count: number): number {
 
 function clamp({ logStartOffset, highWatermark }: Partition, offset: number): number {
   return Math.max(logStartOffset, Math.min(highWatermark, offset));
+}
+
+export function partitionKey({ topic, partition }: Pick<Partition, 'topic' | 'partition'>): string {
+  return `${topic}/${partition}`;
 }

@@ -3,6 +3,7 @@
 import * as z from 'zod';
 import type { BridgeView } from '../../../protocols/port/index.ts';
 import { cursorResetBody, cursorResetResult, resetCursors, selectTopics } from '../groups/cursor-reset.ts';
+import { RESET_BODY_BYTES_MAX } from '../groups/reset-target.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -143,6 +144,7 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
 
   server.post('/api/v1/mqtt/bridges/:bridge(^.+)::reset', {
     config: { role: 'operator', errorCodes: ['not_found', 'storage', 'not_ready'] },
+    bodyLimit: RESET_BODY_BYTES_MAX,
     schema: {
       operationId: 'resetMqttBridge',
       summary:

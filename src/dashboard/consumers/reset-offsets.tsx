@@ -23,47 +23,39 @@ const COLUMNS: Column<Change>[] = [
   { title: 'After', class: 'number', cell: ({ after }) => formatCount(after) },
 ];
 
-interface ResetRequest {
-  to: string;
-  topics: string[] | undefined;
-}
-
-interface ResetFormProps {
-  note: string;
-  preview(request: ResetRequest): Promise<{ partitions: Change[] }>;
-  apply(request: ResetRequest, previewed: readonly Change[]): Promise<unknown>;
+interface ResetProps {
+  url: string;
   close(): void;
 }
 
 export function ResetOffsets({ group, close }: { group: string; close(): void }) {
   const url = path`groups/${group}/offsets:reset`;
-  /** Sends the previewed offsets, because a target such as `latest` may have moved since. */
-  async function apply({ to }: ResetRequest, changes: readonly Change[]) {
-    const partitions = changes
-      .filter(({ after }) => after !== null)
-      .map((change) => ({ topic: change.topic, partition: change.partition, offset: change.after }));
-    if (partitions.length > 0) await send('POST', url, { to, partitions });
-  }
-  return (
-    <ResetForm
-      note="Stop the group's consumers first."
-      preview={(request) => send<{ partitions: Change[] }>('POST', url, { ...request, dryRun: true })}
-      apply={apply}
-      close={close}
-    />
-  );
+  return <ResetForm note="Stop the group's consumers first." url={url} close={close} />;
+}
+
+/** Resets a sink or a bridge. */
+export function ResetCursors(props: ResetProps) {
+  const note = 'Records before the new cursors are not sent, and those after them are sent again.';
+  return <ResetForm note={note} {...props} />;
 }
 
 /** A reset can be applied only after a preview of the same values. */
-function ResetForm({ note, preview: loadPreview, apply, close }: ResetFormProps) {
+function ResetForm({ note, url, close }: ResetProps & { note: string }) {
   const [{ target, to, topic }, bind] = useFields({ target: 'earliest', to: '', topic: '' });
+  /** Sends the previewed offsets, because a target such as `latest` may have moved since. */
+  async function apply(request: { to: string }, changes: readonly Change[]) {
+    const partitions = changes
+      .filter(({ after }) => after !== null)
+      .map((change) => ({ topic: change.topic, partition: change.partition, offset: change.after }));
+    if (partitions.length > 0) await send('POST', url, { to: request.to, partitions });
+  }
   async function preview() {
     const value = target === 'time' ? toAddressTime(to) : to;
     const request = {
       to: target === 'time' || target in EXAMPLES ? `${target}:${value}` : target,
       topics: topic ? [topic] : undefined,
     };
-    const { partitions } = await loadPreview(request);
+    const { partitions } = await send<{ partitions: Change[] }>('POST', url, { ...request, dryRun: true });
     if (partitions.length === 0) throw new Error('There are no offsets to reset. Enter a topic.');
     const effect = (
       <>
@@ -102,16 +94,4 @@ function summarize(changes: readonly Change[]): string {
     fresh > 0 ? `It also sets the first offset of ${plural(fresh, 'partition')}.` : '',
     unchanged > 0 ? `It cannot shift ${plural(unchanged, 'partition')} without an offset.` : '',
   ].join(' ');
-}
-
-/** Resets a sink or a bridge. */
-export function ResetCursors({ url, close }: { url: string; close(): void }) {
-  return (
-    <ResetForm
-      note="Records before the new cursors are not sent, and those after them are sent again. The target is evaluated again when you apply it."
-      preview={(request) => send<{ partitions: Change[] }>('POST', url, { ...request, dryRun: true })}
-      apply={(request) => send('POST', url, request)}
-      close={close}
-    />
-  );
 }

@@ -2,10 +2,12 @@ import { send } from '../api/client.ts';
 import { useApi, useRole } from '../api/hooks.ts';
 import type { Page } from '../api/types.ts';
 import { formatSpan } from '../devices/device.ts';
+import { formatTime } from '../format/numbers.ts';
 import { Confirm } from '../ui/dialog.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Empty } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
+import { Time } from '../ui/time.tsx';
 
 interface NodeClock {
   nodeId: number;
@@ -37,8 +39,8 @@ export function Clocks() {
             title: 'Skipped',
             cell: ({ unconfirmedMs }) => (unconfirmedMs > 0 ? formatSpan(unconfirmedMs) : ''),
           },
-          { title: 'Hub time', cell: ({ timeMs }) => formatUtc(timeMs) },
-          { title: 'System time', class: 'fill', cell: ({ systemTimeMs }) => formatUtc(systemTimeMs) },
+          { title: 'Hub time', cell: ({ timeMs }) => <Time ms={timeMs} /> },
+          { title: 'System time', class: 'fill', cell: ({ systemTimeMs }) => <Time ms={systemTimeMs} /> },
           {
             title: 'Action',
             cell: (node) => isAdmin && isAcceptable(node) && <Accept {...node} />,
@@ -60,13 +62,8 @@ function Accept({ nodeId, systemTimeMs }: NodeClock) {
       title={`Accept the clock of node ${nodeId}`}
       onConfirm={() => send('POST', 'clock:accept', { nodeId })}
     >
-      Is it really {formatUtc(systemTimeMs)}? Records, sessions and offsets that have expired by then are
+      Is it really {formatTime(systemTimeMs)}? Records, sessions and offsets that have expired by then are
       deleted.
     </Confirm>
   );
-}
-
-/** Includes the year, which is often the part that is wrong. */
-function formatUtc(timeMs: number): string {
-  return `${new Date(timeMs).toISOString().slice(0, 16).replace('T', ' ')} UTC`;
 }

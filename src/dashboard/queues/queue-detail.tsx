@@ -130,12 +130,16 @@ export function QueueDetail({ name }: { name: string }) {
   return (
     <>
       <PageHeader title={name} note={<a href={link('queues')}>← All queues</a>}>
-        <Confirm
-          label="Delete queue"
-          onConfirm={() => send('DELETE', url).then(() => navigate(link('queues')))}
-        >
-          Delete <b>{name}</b> with its progress, filter and settings? Its topics keep their records.
-        </Confirm>
+        {resource.data && (
+          <Confirm
+            label="Delete queue"
+            onConfirm={() => send('DELETE', url).then(() => navigate(link('queues')))}
+          >
+            Delete <b>{name}</b> with its progress, filter and settings? This forgets its backlog of{' '}
+            <b>{plural(resource.data.backlog, 'record')}</b>, {plural(givenUp, 'given-up record')} and{' '}
+            {plural(deadLetters, 'dead letter')}. Its topics keep their records.
+          </Confirm>
+        )}
         {givenUp > 0 && (
           <Dismiss url={url} label="Dismiss given-up records" select={() => givenUpRecords(url)} />
         )}
