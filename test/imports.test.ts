@@ -50,6 +50,7 @@ const SHARED_WITH_DASHBOARD = [
   'src/admin/record-csv.ts',
   'src/admin/series/csv.ts',
   'src/config/units.ts',
+  'protocols/mapping/topic-filter.ts',
   'protocols/records/reading-number.ts',
   'storage/base/time-spec.ts',
 ];

@@ -77,6 +77,18 @@ it('commands all devices once, although the first response is lost', async () =>
   await expect.poll(() => received).toEqual(['commands/@all update', 'commands/@all last']);
 });
 
+it('asks on the Publish screen too, before Enter commands all devices', async () => {
+  await ui.open('publish');
+  await ui.fill({ Topic: 'commands/@all' });
+  await ui.page.keyboard.press('Enter');
+  await ui.sees('The message is empty. This is a command to 2 devices');
+  await ui.page.keyboard.press('Enter');
+  await ui.fill({ Payload: 'confirmed' });
+  await ui.click('Publish', ui.card('New message'));
+  await ui.click('Send');
+  await expect.poll(() => received.slice(2)).toEqual(['commands/@all confirmed']);
+});
+
 it('lists the pending password changes with their deadlines', async () => {
   await site.api('device-logins:passwd', { devices: [{ name: 'pump-7' }] });
   const oldPasswordUntilMs = Date.UTC(2099, 5, 15);

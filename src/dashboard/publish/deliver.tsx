@@ -1,4 +1,5 @@
-import { ApiError, send } from '../api/client.ts';
+import { ApiError, get, send } from '../api/client.ts';
+import { plural } from '../format/numbers.ts';
 import { withQuery } from '../state/route.ts';
 import { toSentence } from '../ui/errors.ts';
 import { Confirmation } from '../ui/form.tsx';
@@ -6,18 +7,46 @@ import { Confirmation } from '../ui/form.tsx';
 interface Delivery<Reply> {
   url: string;
   body: object;
+  /** The MQTT topic, or the record's key, which may be one. */
+  address: string;
+  isEmpty: boolean;
   /** States the data that the message deletes, if any. */
   deletion: string | undefined;
   onStored(reply: Reply): void;
 }
 
-/** Sends a message, or returns a question if it would delete data or create a topic. */
+/** Sends a message, or returns a question if it is empty, deletes data, commands a group or creates a topic. */
 export async function deliver<Reply>(delivery: Delivery<Reply>): Promise<Confirmation | undefined> {
-  const { url, body, deletion, onStored } = delivery;
-  if (deletion !== undefined) {
-    const run = () => deliver({ ...delivery, deletion: undefined });
-    return new Confirmation({ label: 'Send and delete', effect: <p>{deletion}</p>, run });
+  const { address, isEmpty, deletion } = delivery;
+  const devices = await countGroupRecipients(address);
+  // Enter in a field submits the form, perhaps before the payload was typed.
+  if (!isEmpty && deletion === undefined && devices === 0) return store(delivery);
+  return new Confirmation({
+    label: deletion === undefined ? 'Send' : 'Send and delete',
+    effect: (
+      <p>
+        {deletion ?? (isEmpty && 'The message is empty.')}
+        {devices > 0 && ` This is a command to ${plural(devices, 'device')}, and cannot be recalled.`}
+      </p>
+    ),
+    run: () => store(delivery),
+  });
+}
+
+/** Resolves to 0 unless the topic is that of a group's commands, and the user may count its devices. */
+async function countGroupRecipients(topic: string): Promise<number> {
+  const to = topic.split('/').find((level) => level.startsWith('@'));
+  if (to === undefined) return 0;
+  try {
+    const group = await get<{ devices: number; mqttTopic: string }>(withQuery('command-recipients', { to }));
+    return `${topic}/`.startsWith(`${group.mqttTopic}/`) ? group.devices : 0;
+  } catch (error) {
+    if (error instanceof ApiError && [400, 403, 404, 409].includes(error.status)) return 0;
+    throw error;
   }
+}
+
+async function store<Reply>({ url, body, onStored }: Delivery<Reply>): Promise<Confirmation | undefined> {
   try {
     onStored(await send<Reply>('POST', withQuery(url, { createTopic: false }), body));
     return undefined;

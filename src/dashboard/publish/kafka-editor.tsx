@@ -56,6 +56,8 @@ export function KafkaEditor({
         partition: partition ? Number(partition) : undefined,
         headers,
       },
+      address: headers.find(({ name }) => name === 'mqtt.topic')?.value ?? key,
+      isEmpty: value === '',
       deletion: isTombstone
         ? `In a compacted topic, a tombstone deletes every record with the key "${key}".`
         : undefined,

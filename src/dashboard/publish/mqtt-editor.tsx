@@ -1,5 +1,6 @@
 import { useMemo } from 'preact/hooks';
 import type { LogRecord, MqttForm, Position } from '../api/types.ts';
+import { checkTopicName } from '../format/mqtt-topics.ts';
 import { editableValue } from '../format/payload.ts';
 import { formatQuantity, parseQuantity } from '../format/quantities.ts';
 import { Checkbox, Input, Select, TextArea, useFields } from '../ui/controls.tsx';
@@ -45,11 +46,18 @@ export function MqttEditor({ record, message, onStored }: Props) {
     const clears = values.retain && values.payload === '';
     const deletion = clears ? `An empty payload deletes the retained message of ${values.topic}.` : undefined;
     onStored(undefined);
-    return deliver<Position>({ url: 'mqtt/publish', body, deletion, onStored });
+    return deliver<Position>({
+      url: 'mqtt/publish',
+      body,
+      address: values.topic,
+      isEmpty: values.payload === '',
+      deletion,
+      onStored,
+    });
   }
   return (
     <Form submit="Publish" onSubmit={publish}>
-      <Input label="Topic" placeholder="plant/7/temp" required {...bind('topic')} />
+      <Input label="Topic" placeholder="plant/7/temp" required check={checkTopicName} {...bind('topic')} />
       <TextArea label="Payload" {...bind('payload')} />
       <div class="fields">
         <Select label="Encoding" options={{ utf8: 'Text', base64: 'Base64' }} {...bind('payloadEncoding')} />
@@ -64,7 +72,7 @@ export function MqttEditor({ record, message, onStored }: Props) {
         <summary>MQTT 5 properties</summary>
         <div class="stack">
           <Input label="Content type" {...bind('contentType')} />
-          <Input label="Response topic" {...bind('responseTopic')} />
+          <Input label="Response topic" check={checkTopicName} {...bind('responseTopic')} />
           <Input label="Correlation data (base64)" {...bind('correlationData')} />
           <QuantityInput kind="duration" label="Expiry" {...bind('expirySeconds')} />
         </div>
