@@ -91,6 +91,10 @@ it('shows errors as sentences beside their fields', async () => {
   await ui.fill({ Partitions: 'one' });
   await ui.click('Search');
   await seesBeside('Partitions', 'Partitions must be a comma-separated list of numbers.');
+  await ui.open('publish');
+  await ui.fill({ Topic: 'kept/#' });
+  await enter();
+  await seesBeside('Topic', 'A topic must not contain + or #.');
 });
 
 it('only previews a reset on Enter, and resets partitions without a commit too', async () => {

@@ -168,7 +168,7 @@ it('explains a bad time, a bad filter and a field without numbers', async () => 
   for (const [fields, message] of [
     [{ From: 'noon' }, '"noon" is not a time'],
     [{ From: '-1h', Field: 'absent' }, 'without a number'],
-    [{ 'MQTT topic or filter': 'a/#/b' }, 'ilter: '],
+    [{ 'MQTT topic or filter': 'a/#/b' }, '"a/#/b" is not a filter'],
   ]) {
     await ui.fill(fields);
     await ui.click('Plot');

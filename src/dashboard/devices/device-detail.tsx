@@ -106,7 +106,7 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
             <DeviceDeliveries clientId={clientId} />
             <DeviceMessages clientId={clientId} />
             {device.denials.length > 0 && (
-              <Card title="Denied requests">
+              <Card title="Denied requests" actions={<span class="muted">Since the node started</span>}>
                 <Table rows={device.denials} columns={DENIAL_COLUMNS} />
               </Card>
             )}

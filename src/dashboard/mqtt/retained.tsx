@@ -1,8 +1,9 @@
 // The retained messages that match a topic filter.
 import { useState } from 'preact/hooks';
-import { get, send } from '../api/client.ts';
+import { send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import type { EncodedValue, Page } from '../api/types.ts';
+import { checkTopicFilter } from '../format/mqtt-topics.ts';
 import { formatBytes, formatTime } from '../format/numbers.ts';
 import { previewValue } from '../format/payload.ts';
 import { ValueViewer } from '../records/value-viewer.tsx';
@@ -64,15 +65,11 @@ export function Retained() {
 
 function FilterForm({ filter }: { filter: string }) {
   const [draft, setDraft] = useState(filter);
-  async function apply() {
-    // The hub checks the filter, so that its error appears beside the field.
-    await get(withQuery('mqtt/retained', { filter: draft || undefined, limit: 1 }));
-    setParams({ filter: draft });
-  }
   return (
-    <Form inline submit="List" onSubmit={apply}>
+    <Form inline submit="List" onSubmit={() => setParams({ filter: draft })}>
       <Input
         label="Filter"
+        check={checkTopicFilter}
         name="filter"
         placeholder="All, or status/+/#"
         value={draft}

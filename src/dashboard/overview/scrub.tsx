@@ -40,7 +40,8 @@ export function Scrub() {
   );
 }
 
-function Damage({ damagedSegments, damaged }: NodeScrub) {
+function Damage({ damagedSegments, damaged, completedAtMs }: NodeScrub) {
+  if (damagedSegments === 0 && completedAtMs === null) return <Badge>No complete pass yet</Badge>;
   if (damagedSegments === 0) return <Badge tone="good">None found</Badge>;
   const ranges = damaged.map(
     (range) => `${range.topic}:${range.partition} ${range.offset}–${range.endOffset - 1}`,

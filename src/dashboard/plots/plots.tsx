@@ -1,5 +1,6 @@
 // The Plots screen. The URL holds the whole query, with one line of `filter` per MQTT filter.
 import { useLayoutEffect, useState } from 'preact/hooks';
+import { checkTopicFilter } from '../format/mqtt-topics.ts';
 import { fromAddressTime, toAddressTime } from '../format/times.ts';
 import { UNPLOTTED_FILTERS } from '../records/query.ts';
 import { link, setParams, useParams } from '../state/route.ts';
@@ -89,6 +90,7 @@ function PlotForm({ query, onSubmit }: { query: PlotQuery; onSubmit(): void }) {
           label={index === 0 ? 'MQTT topic or filter' : `Topic ${index + 1}`}
           placeholder="plant/+/temp"
           required={index === 0}
+          check={checkTopicFilter}
           value={filter}
           onChange={(text) => setValues({ ...values, filters: filters.with(index, text) })}
         />

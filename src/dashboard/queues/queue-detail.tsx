@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks';
 import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
-import { formatCount, formatTime, plural } from '../format/numbers.ts';
+import { formatAge, formatCount, formatTime, plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Confirm } from '../ui/dialog.tsx';
 import { Badge, Card, Facts, PageHeader, ProtocolBadge, Stat } from '../ui/layout.tsx';
@@ -193,6 +193,7 @@ function QueueState(queue: Queue) {
     deadLetters = 0,
     failedRecords = [],
     countsSinceMs,
+    oldestTimestampMs,
   } = queue;
   return (
     <>
@@ -219,7 +220,11 @@ function QueueState(queue: Queue) {
           note={queue.waiting > 0 ? `${formatCount(queue.waiting)} waiting for a retry` : ''}
         />
         <Stat label="In flight" value={formatCount(queue.inFlight)} />
-        <Stat label="Oldest record" value={formatTime(queue.oldestTimestampMs)} />
+        <Stat
+          label="Oldest record"
+          value={oldestTimestampMs === null ? '–' : formatAge(oldestTimestampMs)}
+          note={oldestTimestampMs === null ? '' : formatTime(oldestTimestampMs)}
+        />
         <Stat
           label="Members"
           value={formatCount(queue.members.length)}
