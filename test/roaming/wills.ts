@@ -1,5 +1,5 @@
 // Every connection of a roaming device has its own will. One that ends without DISCONNECT must publish it. Any other
-// will needs one of the causes in docs/reference/cluster-reference.md#mqtt, and so does a connection that the server closes.
+// will needs one of the causes in docs/cluster/cluster.md#mqtt, and so does a connection that the server closes.
 import assert from 'node:assert/strict';
 import { REASON } from '../../protocols/mqtt/reason-codes.ts';
 import { RoamingClient, startSubscriber } from './client.ts';
