@@ -80,7 +80,7 @@ export const listenerSchema = z.strictObject({
     .strictObject({
       connections: z.int().min(1).max(CONNECTIONS_MAX).optional().meta({
         description:
-          'Maximum concurrent connections. Further connections are closed immediately. Unset: [derived](../reference/overload.md#connection-limit) from the memory and the open-file limit.',
+          'Maximum concurrent connections. Further connections are closed immediately. Unset: [derived](../reference/limits.md#connection-limit) from the memory and the open-file limit.',
       }),
       connect_rate: z.int().min(0).max(1_000_000).optional().meta({
         description:

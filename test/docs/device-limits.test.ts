@@ -1,4 +1,4 @@
-// Each limit of "Limits that affect a device" in docs/reference/overload.md has a test with the slowest ordinary
+// Each limit of "Limits that affect a device" in docs/reference/limits.md has a test with the slowest ordinary
 // device that it must spare.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -41,7 +41,7 @@ const TESTS = {
 };
 
 it('each documented limit has a test', () => {
-  const [, table] = readFileSync(join(ROOT, 'docs/reference/overload.md'), 'utf8').split('\n\n| Limit ');
+  const [, table] = readFileSync(join(ROOT, 'docs/reference/limits.md'), 'utf8').split('\n\n| Limit ');
   const rows = table.split('\n\n')[0].split('\n').slice(2);
   const limits = rows.map((row) =>
     row

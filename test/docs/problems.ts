@@ -88,19 +88,19 @@ const CONDITIONS: Record<string, string> = {
   'login-service-failing':
     'A request to the [login service](../operations/login-service.md) failed in the last minute',
   'fleet-needs-memory':
-    'A node has 80% of the TLS connections that fit in its memory. The message says [how much the fleet needs](../reference/overload.md#a-secured-fleet)',
+    'A node has 80% of the TLS connections that fit in its memory. The message says [how much the fleet needs](../reference/limits.md#a-secured-fleet)',
   'memory-short':
-    'A node is [near its memory limit](../reference/overload.md#near-the-memory-limit) and refuses new work',
+    'A node is [near its memory limit](../reference/limits.md#near-the-memory-limit) and refuses new work',
   'memory-tight':
-    'A node is [near its memory limit](../reference/overload.md#near-the-memory-limit), and optional work gives way',
+    'A node is [near its memory limit](../reference/limits.md#near-the-memory-limit), and optional work gives way',
   'connections-refused':
-    'A listener turned a client away in the last five minutes. The message names the [limit](../reference/overload.md#connection-limit)',
+    'A listener turned a client away in the last five minutes. The message names the [limit](../reference/limits.md#connection-limit)',
   'mqtt-access-denied':
     "A device's request or client ID was [denied](../operations/devices.md#denied-requests) in the last hour, and the rules still deny it",
   'logins-failing':
     'A node rejected three or more logins in the last minute. The message names the last source',
   'client-not-reading':
-    'An MQTT client was disconnected in the last 15 minutes because it [read nothing](../reference/overload.md#slow-readers)',
+    'An MQTT client was disconnected in the last 15 minutes because it [read nothing](../reference/limits.md#slow-readers)',
   'messages-dropped':
     'MQTT messages were dropped in the last minute, other than expired or cancelled ones and QoS 0 messages for offline clients',
   'sessions-overtaken':
@@ -148,7 +148,7 @@ const CONDITIONS: Record<string, string> = {
     'In the last hour, a Kafka or HTTP client lacked the `create` right for a topic that is still missing',
   'transactions-stalled': 'Transactions have been open for over a minute',
   'publishes-lost':
-    'The hub has [not stored](../reference/overload.md#discarded-input) QoS 0 messages that a client published, or has dropped messages that a hook denied, in the last hour',
+    'The hub has [not stored](../reference/limits.md#discarded-input) QoS 0 messages that a client published, or has dropped messages that a hook denied, in the last hour',
   'writer-throttled':
     'A producer [quota](../operations/quotas.md#devices) has been delaying a client for a minute or more',
   'volume-low': 'Like `disk-low`, for a [volume](../operations/volumes.md)',

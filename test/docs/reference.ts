@@ -69,7 +69,7 @@ function keySections(): string {
   });
   const anchor = (name: string) => `${name.replace(/[^\w]/g, '')}-keys`;
   return [
-    introductions.map(([name]) => `[${code(name)}](#${anchor(name)})`).join(' · '),
+    introductions.map(([name]) => `[${code(name)}](#${anchor(name)})`).join(', '),
     ...introductions.flatMap(([name, introduction]) => [
       `### ${code(name)} keys`,
       introduction,
@@ -100,9 +100,8 @@ function keyRows(node: SchemaNode, key: string): string[][] {
   }
   const fallback = node.required ? 'required' : topicConfigDefault(key);
   const defaultValue = node.default === undefined ? fallback : code(JSON.stringify(node.default));
-  return [
-    [code(key), node.form, defaultValue, node.description + (node.restart ? ' Restart required.' : '')],
-  ];
+  const form = node.form === 'true or false' ? 'boolean' : node.form;
+  return [[code(key) + (node.restart ? '†' : ''), form, defaultValue, node.description]];
 }
 
 function topicConfigDefault(key: string): string {
@@ -116,16 +115,14 @@ function ignoredTopicConfigs(): string {
   return codeList(IGNORED_TOPIC_CONFIGS);
 }
 
+/** One table per type, so that no row repeats it. */
 function metricTable(metrics: Readonly<Record<string, MetricDefinition>>): string {
-  return table(
-    ['Metric', 'Type', 'Labels', 'Description'],
-    Object.entries(metrics).map(([name, { type, labels, help }]) => [
-      code(PREFIX + name),
-      type,
-      codeList(labels),
-      help,
-    ]),
-  );
+  const tables = new Map<string, string[][]>();
+  for (const [name, { type, labels, help }] of Object.entries(metrics)) {
+    const series = labels.length > 0 ? `${name}{${labels.join(',')}}` : name;
+    tables.set(type, [...(tables.get(type) ?? []), [code(PREFIX + series), help]]);
+  }
+  return [...tables].map(([type, rows]) => table([`Metric (${type})`, 'Description'], rows)).join('\n\n');
 }
 
 function errorTable(): string {
