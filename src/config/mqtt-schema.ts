@@ -77,11 +77,11 @@ export const mqttSchema = z
       .meta({
         form: 'true, false or duration',
         description:
-          'Time for which an added device\'s commands [wait](../reference/command-reference.md#how-long-a-command-waits) where MQTT would discard them: through a clean start, and for a subscription at QoS 0. true: `command_lifetime`, or one hour without that key. "0s": unlimited. false: MQTT\'s rules apply.',
+          'Time for which an added device\'s commands [wait](../guides/commands.md#how-long-a-command-waits) where MQTT would discard them: through a clean start, and for a subscription at QoS 0. true: `command_lifetime`, or one hour without that key. "0s": unlimited. false: MQTT\'s rules apply.',
       }),
     command_lifetime: duration(0, LIFETIME_MS_MAX).optional().meta({
       description:
-        'Time for which a command [waits](../reference/command-reference.md#how-long-a-command-waits) in the persistent session of an added device. It also applies to the other commands, unless `keep_commands` is a duration. "0s": unlimited.',
+        'Time for which a command [waits](../guides/commands.md#how-long-a-command-waits) in the persistent session of an added device. It also applies to the other commands, unless `keep_commands` is a duration. "0s": unlimited.',
     }),
     delayed_publish: z.boolean().prefault(true).meta({
       description:

@@ -47,7 +47,7 @@ const CONDITIONS: Record<string, string> = {
   'assignments-unconfirmed':
     'A restore could not read the later assignments, so `{device}` matches nothing. [Confirm them](../operations/customers.md#after-a-restore).',
   'old-passwords-ending':
-    'Devices have not used their new password, and the [old one ends](../operations/device-logins.md#changing-a-password) within three days',
+    'Devices have not used their new password, and the [old one ends](../operations/devices.md#changing-a-password) within three days',
   'publishes-waiting': 'MQTT publishes wait to be stored. The log event `mqtt-publish-waiting` has the cause',
   'receipts-delayed':
     '[Receipts](../reference/command-reference.md#limits-and-failures) cannot be written now',
@@ -64,7 +64,7 @@ const CONDITIONS: Record<string, string> = {
   'compaction-failing':
     'A partition cannot be compacted, for example for lack of [space](../operations/disk-space.md#full-disk)',
   'commands-expired':
-    'An added device lost a command to the default [lifetime](../reference/command-reference.md#how-long-a-command-waits), in the last hour. Set `mqtt.keep_commands` to a duration',
+    'An added device lost a command to the default [lifetime](../guides/commands.md#how-long-a-command-waits), in the last hour. Set `mqtt.keep_commands` to a duration',
   'commands-misaddressed':
     'In the last hour, a command had a [wrong key](../reference/command-reference.md#wrong-addresses), or asked for a receipt from a removed or unknown device',
   'commands-missed':

@@ -262,11 +262,11 @@ it('docs/reference/cli.md lists every command', async () => {
   );
 });
 
-describe('docs/reference/other-brokers.md', () => {
+describe('docs/start/migration.md', () => {
   const keys = [...read('docs/reference/configuration.md').matchAll(/^\| `([^`]+)`/gm)].map(
     ([, key]) => key!,
   );
-  const rows = read('docs/reference/other-brokers.md')
+  const rows = read('docs/start/migration.md')
     .split(/^#+ /m)
     .filter((section) => /^.* settings\n/.test(section))
     .flatMap((section) => [...section.matchAll(/^\| (`.*?) +\| +(.*?) *\|/gm)]);
@@ -280,7 +280,7 @@ describe('docs/reference/other-brokers.md', () => {
   });
 
   it('covers every [mqtt] and [kafka] key', () => {
-    const text = read('docs/reference/other-brokers.md');
+    const text = read('docs/start/migration.md');
     const missing = keys.filter((key) => /^(?:mqtt|kafka)\./.test(key) && !text.includes(`\`${key}\``));
     expect(missing).toEqual([]);
   });
