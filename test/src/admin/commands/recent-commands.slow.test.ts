@@ -113,7 +113,7 @@ it('still finds a cached command whose record has been deleted, until the window
   const { command, payloadDigest } = (await find())!;
   await partitions[0]!.deleteRecords(2);
   expect(partitions[0]!.logStartOffset).toBe(2);
-  const { isExemptFromLifetime: _exempt, ...fields } = command;
+  const { isExemptFromLifetime: _exempt, isRetained: _retained, ...fields } = command;
   expect(await find()).toEqual({ command: { ...fields, arrivalStamp: 0 }, payloadDigest });
   expect([await offsetOf(2), await offsetOf(3)]).toEqual([2, undefined]);
   clock.skip(601_000);

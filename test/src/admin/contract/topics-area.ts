@@ -151,6 +151,13 @@ export const topicsArea: Area = {
         rejected(`${PATH}/%zz/offsets`, 400, 'invalid_request', 'path'),
       ],
     },
+    [`GET ${PATH}/{topic}/retention-preview`]: {
+      valid: [`${PATH}/a/retention-preview`],
+      invalid: [
+        rejected(`${PATH}/none/retention-preview`, 404, 'not_found', 'topic'),
+        rejected(`${PATH}/hidden/retention-preview`, 403, 'forbidden'),
+      ],
+    },
     [`GET ${PATH}/{topic}/volumes`]: {
       valid: [`${PATH}/a/volumes`],
       invalid: [

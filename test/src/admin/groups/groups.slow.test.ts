@@ -38,13 +38,19 @@ it.each([
   const group = `to-${to.replaceAll(/\W/g, '-')}`;
   for (const partition of [0, 1]) await admin.commit(group, 't', partition, 5);
   const partitions = after.map((offset, partition) => ({ topic: 't', partition, before: 5, after: offset }));
+  // The empty third partition has no commit, which only a shift needs.
+  const isShift = to.startsWith('shift');
+  partitions.push({ topic: 't', partition: 2, before: null, after: isShift ? null : 0 });
   expect(await reset(group, { to, dryRun: true })).toEqual({ groupId: group, dryRun: true, partitions });
   expect(await committed(group)).toEqual([
     [0, 5, 5],
     [1, 5, 5],
   ]);
   expect(await reset(group, { to })).toEqual({ groupId: group, dryRun: false, partitions });
-  expect(await committed(group)).toEqual(after.map((offset, partition) => [partition, offset, 10 - offset]));
+  expect(await committed(group)).toEqual([
+    ...after.map((offset, partition) => [partition, offset, 10 - offset]),
+    ...(isShift ? [] : [[2, 0, 0]]),
+  ]);
 });
 
 it('resets partitions without a committed offset, except for a shift', async () => {
