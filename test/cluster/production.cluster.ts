@@ -54,7 +54,7 @@ test.skipIf(process.platform !== 'linux' || process.getuid!() !== 0)(
     await site.connect();
     site.setAddresses('hub.example', [hub]);
     for (const machine of site.machines) {
-      await machine.run(`mount -t tmpfs tmpfs /mnt; mkdir /mnt/nas /etc/cron.hourly; mount --bind ${nas} /mnt/nas
+      await machine.run(`mount -t tmpfs tmpfs /mnt; mkdir /mnt/nas; mount --bind ${nas} /mnt/nas
         mkdir /var/lib/polylog; mount -t tmpfs tmpfs /var/lib/polylog
         ${SYSTEMCTL}; declare -f systemctl >> profile`);
       await follow(machine, PRODUCTION, '2.');
@@ -63,9 +63,14 @@ test.skipIf(process.platform !== 'linux' || process.getuid!() !== 0)(
     await hub.run('polylog init --fleet --host hub.example fleet; cp fleet/{ca.key,admin.password} .');
     await follow(hub, PRODUCTION, '3.');
     await hub.run('polylog devices add pump-7 stolen; cp devices.csv ~/first.csv');
-    for (const step of ['4.', '5.', '6.', '7.', '8.']) await follow(hub, PRODUCTION, step);
+    for (const step of ['4.', '5.', '6.']) await follow(hub, PRODUCTION, step);
+    // Only the alerts need cron.
+    await hub.run('mkdir /etc/cron.hourly');
+    for (const step of ['7.', '8.']) await follow(hub, PRODUCTION, step);
     expect(await hub.run('polylog topics describe commands')).toMatch(/retention\.ms +(30d|2592000000)/);
     expect(await hub.run(ALERT_JOB)).toBe('');
+    await hub.run('touch -d "4 hours ago" /mnt/nas/files/*.enc');
+    expect(await hub.run(ALERT_JOB)).toContain('no recent backup');
 
     await hub.run('echo cd >> ~/profile');
     await follow(hub, UPGRADING, 'A single node');
@@ -78,7 +83,7 @@ test.skipIf(process.platform !== 'linux' || process.getuid!() !== 0)(
 
     // These changes are in the device files, but not in the hub's last restore point.
     await hub.run(`cp -a /mnt/nas/hub ~/points; cd /etc/polylog; polylog devices remove stolen; polylog devices add late
-      /etc/cron.hourly/polylog-files; systemctl stop polylog; rm -r /mnt/nas/hub; cp -a ~/points /mnt/nas/hub`);
+      systemctl start polylog-files; systemctl stop polylog; rm -r /mnt/nas/hub; cp -a ~/points /mnt/nas/hub`);
     expect(await hub.run(ALERT_JOB)).toContain('127.0.0.1:9640');
 
     const unpack = /^openssl enc -d .*/m.exec(PRODUCTION)![0];

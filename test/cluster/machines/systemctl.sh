@@ -4,9 +4,16 @@ set -e
 unit=${!#}
 setting() { sed -n "s/^$1=//p" "/etc/systemd/system/$unit.service"; }
 
+# A timer never fires here, so a test starts its service.
+if [[ $unit == *.timer ]]; then
+  grep -q '^OnCalendar=' "/etc/systemd/system/$unit"
+  exec test -f "/etc/systemd/system/${unit%.timer}.service"
+fi
+
 case $1 in
   daemon-reload | disable) ;;
   enable | start)
+    if [[ $(setting Type) == oneshot ]]; then cd /; exec env -i PATH=/usr/bin:/bin $(setting ExecStart); fi
     user=$(setting User) variables=$(setting EnvironmentFile)
     install -d -o "$user" -g "$user" -m 700 "/var/lib/$(setting StateDirectory)"
     cd "$(setting WorkingDirectory)"
