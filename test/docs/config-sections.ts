@@ -7,7 +7,7 @@ export const CONFIG_SECTIONS: Readonly<Record<string, string>> = {
   '[[listener]]':
     'One table for each port. See [Listeners](#listeners), and [Security](../operations/security.md) for TLS and logins.',
   '[storage]':
-    'When data is [flushed](../operations/durability.md) and [compressed](../operations/disk-space.md#compression), and how much disk space stays free.',
+    'When data is [flushed](../operations/storage.md#durability) and [compressed](../operations/storage.md#compression), and how much disk space stays free.',
   '[[volume]]': 'One table for each additional disk of the [volume pool](../operations/volumes.md).',
   '[topics]': 'How new topics are created.',
   '[topics.config]': "The default topic configs, under Kafka's names. See [Topics](#topics).",
@@ -24,9 +24,10 @@ export const CONFIG_SECTIONS: Readonly<Record<string, string>> = {
   '[[access]]': 'One table for each [access rule](../operations/access-control.md).',
   '[security]': 'Settings that apply to all [logins](../operations/security.md) and access rules.',
   '[security.jwt]': 'Logins with JSON Web Tokens.',
-  '[security.http]': 'Logins that an existing [HTTP service](../operations/login-service.md) decides.',
+  '[security.http]':
+    'Logins that an existing [HTTP service](../operations/security.md#login-service) decides.',
   '[[user]]': 'One table for each user that is declared in the file.',
-  '[[quota]]': 'One table for each [quota](../operations/quotas.md).',
+  '[[quota]]': 'One table for each [quota](../operations/access-control.md#quotas).',
   '[kafka]': 'Limits and timeouts of the [Kafka](../guides/kafka.md) listeners, groups and transactions.',
   '[mqtt]': 'Features and limits of the [MQTT](../guides/mqtt.md) listeners and sessions.',
   '[device_topics]':
@@ -36,5 +37,5 @@ export const CONFIG_SECTIONS: Readonly<Record<string, string>> = {
     'Rules that find the [readings in lists](../guides/history.md#lists-and-device-times) and their times.',
   '[delayed]': 'Limits on [delayed messages](../guides/delayed.md).',
   '[metrics]': 'Access to the [Prometheus metrics](../reference/metrics.md), and their detail.',
-  '[log]': "The level and format of the hub's own [log](../operations/logging.md).",
+  '[log]': "The level and format of the hub's own [log](../operations/deployment.md#logging).",
 };

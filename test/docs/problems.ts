@@ -5,16 +5,16 @@ const FOLDER = 'src/admin/monitoring';
 
 const CONDITIONS: Record<string, string> = {
   'backlog-given-up':
-    'In the last seven days, a node deleted [spared records](disk-space.md#backlogs-of-bridges-and-sinks) because space was short',
+    'In the last seven days, a node deleted [spared records](storage.md#backlogs-of-bridges-and-sinks) because space was short',
   'backlog-spared':
-    'Records outlast the built-in retention, because a bridge or sink [has not forwarded them](disk-space.md#backlogs-of-bridges-and-sinks)',
+    'Records outlast the built-in retention, because a bridge or sink [has not forwarded them](storage.md#backlogs-of-bridges-and-sinks)',
   'backup-at-risk':
     'Restore points lack records, share a disk with the hub, were damaged, cannot be pruned, or had to start a new [generation](../operations/backup.md#generations)',
   'backup-failing': 'The last attempt to write a [restore point](../operations/backup.md#monitoring) failed',
   'backup-incomplete':
     'The newest restore point [lacks an unavailable partition](../operations/backup.md#incomplete-points)',
   'trial-hub':
-    'The hub was restored as a [trial](../operations/restore.md#trial-restores), and runs no bridge, sink or backup',
+    'The hub was restored as a [trial](../operations/backup.md#trial-restores), and runs no bridge, sink or backup',
   'backup-overdue': 'The newest restore point is more than three intervals plus five minutes behind the hub',
   'bridge-down': 'A bridge has lost its connection or cannot connect',
   'bridge-filter-refused': 'The remote broker refuses a subscription',
@@ -60,9 +60,9 @@ const CONDITIONS: Record<string, string> = {
   'reload-refused': 'The last reload failed. Correct the file and reload again',
   'client-events-delayed': '[Client events](../operations/devices.md#client-events) cannot be written now',
   'clock-not-trusted':
-    'The [system clock](../operations/clocks.md) is behind the stored time, has jumped ahead or disagrees with other nodes',
+    'The [system clock](../operations/storage.md#wrong-clocks) is behind the stored time, has jumped ahead or disagrees with other nodes',
   'compaction-failing':
-    'A partition cannot be compacted, for example for lack of [space](../operations/disk-space.md#full-disk)',
+    'A partition cannot be compacted, for example for lack of [space](../operations/storage.md#full-disk)',
   'commands-expired':
     'An added device lost a command to the default [lifetime](../guides/commands.md#how-long-a-command-waits), in the last hour. Set `mqtt.keep_commands` to a duration',
   'commands-misaddressed':
@@ -74,9 +74,9 @@ const CONDITIONS: Record<string, string> = {
   'delayed-dropped': 'A delayed message was refused when it was due, in the last 15 minutes',
   'delayed-overdue': 'Due messages cannot be appended to their topic',
   'device-clock-wrong':
-    "A sender's `polylog.timestamp` [keeps differing](../operations/clocks.md#device-clocks) from the hub's time by more than five minutes",
+    "A sender's `polylog.timestamp` [keeps differing](../operations/storage.md#device-clocks) from the hub's time by more than five minutes",
   'disk-low':
-    'Less than 10% of the disk is free above the reserve, or it will be [full](../operations/disk-space.md#full-disk) within a day. It is not reported while `retention_size` keeps enough room',
+    'Less than 10% of the disk is free above the reserve, or it will be [full](../operations/storage.md#full-disk) within a day. It is not reported while `retention_size` keeps enough room',
   'retention-size-too-large': 'The disk would be full before the logs reach `retention_size`',
   'retention-size-exceeded': 'The logs stay above `retention_size`, because the node cannot delete from them',
   'group-idle':
@@ -86,7 +86,7 @@ const CONDITIONS: Record<string, string> = {
   'last-values-indexing':
     'Over a million records have yet to be indexed for [last values](../guides/last-values.md#restarts)',
   'login-service-failing':
-    'A request to the [login service](../operations/login-service.md) failed in the last minute',
+    'A request to the [login service](../operations/security.md#login-service) failed in the last minute',
   'fleet-needs-memory':
     'A node has 80% of the TLS connections that fit in its memory. The message says [how much the fleet needs](../reference/limits.md#a-secured-fleet)',
   'memory-short':
@@ -150,7 +150,7 @@ const CONDITIONS: Record<string, string> = {
   'publishes-lost':
     'The hub has [not stored](../reference/limits.md#discarded-input) QoS 0 messages that a client published, or has dropped messages that a hook denied, in the last hour',
   'writer-throttled':
-    'A producer [quota](../operations/quotas.md#devices) has been delaying a client for a minute or more',
+    'A producer [quota](../operations/access-control.md#devices) has been delaying a client for a minute or more',
   'volume-low': 'Like `disk-low`, for a [volume](../operations/volumes.md)',
   'volume-move-failing': 'A partition cannot move to another [volume](../operations/volumes.md)',
   'volume-offline': 'A [volume](../operations/volumes.md) without partitions is offline',

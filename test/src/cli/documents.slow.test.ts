@@ -90,7 +90,6 @@ const HELP_ONLY_PAGES = [
   'docs/operations/production.md',
   'docs/operations/upgrading.md',
   'docs/operations/repair.md',
-  'docs/operations/restore.md',
   'docs/guides/schemas.md',
   'docs/guides/sinks.md',
 ];
