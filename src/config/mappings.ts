@@ -18,7 +18,7 @@ export const mappingSchema = z.strictObject({
   }),
   escape: z.enum(['reversible', 'minimal']).optional().meta({
     description:
-      'How values are [escaped](../reference/mapping-reference.md#escaping-and-collisions) in the Kafka topic name. `minimal` keeps every legal character. Unset: `reversible`.',
+      'How values are [escaped](../guides/mapping.md#escaping-and-collisions) in the Kafka topic name. `minimal` keeps every legal character. Unset: `reversible`.',
   }),
   key: z.string().max(1024).prefault('{mqttTopic}').meta({
     description: 'Record key template. May use `{name}`, `{mqttTopic}`, `{clientId}` and `{user}`.',

@@ -42,7 +42,7 @@ export const mqttSchema = z
     }),
     portable_messages: z.boolean().prefault(true).meta({
       description:
-        'Keeps [text that MQTT clients may reject](../reference/mapping-reference.md#headers-that-clients-reject), such as line breaks, out of the topics and properties of Kafka records.',
+        'Keeps [text that MQTT clients may reject](../guides/mapping.md#headers-that-clients-reject), such as line breaks, out of the topics and properties of Kafka records.',
     }),
     queues: z.boolean().prefault(true).meta({
       description:
@@ -50,7 +50,7 @@ export const mqttSchema = z
     }),
     last_values: z.boolean().prefault(true).meta({
       description:
-        'Whether the hub keeps the [last value](../guides/last-values.md) of each MQTT topic and the last state of each device. Otherwise `$last/<filter>` is an ordinary topic filter.',
+        'Whether the hub keeps the [last value](../guides/history.md#last-values) of each MQTT topic and the last state of each device. Otherwise `$last/<filter>` is an ordinary topic filter.',
     }),
     device_retention: duration(3_600_000, 3650 * DAY_MS)
       .prefault('90d')

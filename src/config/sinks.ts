@@ -56,7 +56,7 @@ const postgresKeys = {
         name: text.meta({ description: 'PostgreSQL: a column of an existing table.' }),
         from: text.meta({
           description:
-            'PostgreSQL: the [part of the record](../guides/postgresql.md#typed-columns) that fills the column, such as "value.temp" or "level.2".',
+            'PostgreSQL: the [part of the record](../guides/sinks.md#typed-columns) that fills the column, such as "value.temp" or "level.2".',
         }),
       }),
     )
@@ -65,11 +65,11 @@ const postgresKeys = {
   upsert: z.array(text).min(1).max(32).optional().meta({
     form: 'list of columns',
     description:
-      'PostgreSQL: columns of a unique index. A record [inserts or updates](../guides/postgresql.md#upserts) the row with its values, and a tombstone or an empty retained message deletes it.',
+      'PostgreSQL: columns of a unique index. A record [inserts or updates](../guides/sinks.md#upserts) the row with its values, and a tombstone or an empty retained message deletes it.',
   }),
   rows_from: text.optional().meta({
     description:
-      'PostgreSQL: an array in the value, such as "value" or "value.readings". [Each element](../guides/postgresql.md#arrays) becomes a row.',
+      'PostgreSQL: an array in the value, such as "value" or "value.readings". [Each element](../guides/sinks.md#arrays) becomes a row.',
   }),
   time_zone: text.optional().meta({
     description: 'PostgreSQL: zone of the times that name none, such as "Europe/Berlin". Unset: UTC.',

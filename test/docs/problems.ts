@@ -82,9 +82,9 @@ const CONDITIONS: Record<string, string> = {
   'group-idle':
     'A group has lag, no members and no commit in the last 15 s. Delete a group that is no longer used',
   'last-values-full':
-    'The index of [last values](../guides/last-values.md#memory) has no room for some topics',
+    'The index of [last values](../guides/history.md#the-index) has no room for some topics',
   'last-values-indexing':
-    'Over a million records have yet to be indexed for [last values](../guides/last-values.md#restarts)',
+    'Over a million records have yet to be indexed for [last values](../guides/history.md#the-index)',
   'login-service-failing':
     'A request to the [login service](../operations/security.md#login-service) failed in the last minute',
   'fleet-needs-memory':
@@ -142,7 +142,7 @@ const CONDITIONS: Record<string, string> = {
   'sink-paused': 'A sink is [paused](../guides/sinks.md#operating-sinks)',
   'sink-topic-missing': "A name or prefix in a sink's `topics` selects no topic",
   'sparkplug-births-failing':
-    '[Sparkplug births](../reference/schema-reference.md#sparkplug-b) could not be stored in the last minute',
+    '[Sparkplug births](../guides/schemas.md#sparkplug-b) could not be stored in the last minute',
   'sparkplug-births-lost': 'Sparkplug births were dropped in the last day, so some metrics may have no name',
   'topic-creation-denied':
     'In the last hour, a Kafka or HTTP client lacked the `create` right for a topic that is still missing',

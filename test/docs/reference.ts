@@ -7,7 +7,7 @@ import { configSchema } from '../../src/config/schema.ts';
 import { type SchemaNode, schemaTree } from '../../src/config/schema-tree.ts';
 import { DETAILED_METRICS, METRICS, type MetricDefinition, PREFIX } from '../../src/metrics/definitions.ts';
 import { renderApiTable } from '../protocols/kafka/api-table.ts';
-import { differences, packetTable, propertyTable, reasonTable } from '../protocols/mqtt/coverage-tables.ts';
+import { reasonTable } from '../protocols/mqtt/coverage-tables.ts';
 import { CONFIG_SECTIONS } from './config-sections.ts';
 import { problemRows } from './problems.ts';
 
@@ -20,12 +20,7 @@ const SECTIONS: Record<string, Record<string, () => string | Promise<string>>> =
     problems: () => table(['Severity', '`kind`', 'Condition'], problemRows()),
   },
   'docs/guides/kafka.md': { apis: () => renderApiTable(APIS) },
-  'docs/reference/mqtt-edge-cases.md': {
-    reasons: reasonTable,
-    packets: packetTable,
-    properties: propertyTable,
-    differences,
-  },
+  'docs/guides/mqtt.md': { reasons: reasonTable },
   'docs/reference/metrics.md': {
     metrics: () => metricTable(METRICS),
     'detailed metrics': () => metricTable(DETAILED_METRICS),

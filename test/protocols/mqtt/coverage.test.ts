@@ -1,26 +1,14 @@
 // Checks the reference tables of MQTT against the source. test/docs/reference.test.ts checks that the pages hold them.
 import { readdirSync, readFileSync } from 'node:fs';
-import { describe, expect, it } from 'vitest';
+import { expect, it } from 'vitest';
+import { HANDLERS } from '../../../protocols/mqtt/handlers/handlers.ts';
 import { PACKET_TYPE } from '../../../protocols/mqtt/packets/framing.ts';
 import { REASON } from '../../../protocols/mqtt/reason-codes.ts';
-import {
-  handledPackets,
-  hookOnlyReasons,
-  PACKETS,
-  packetTable,
-  propertyTable,
-  reasonTable,
-} from './coverage-tables.ts';
+import { hookOnlyReasons, reasonTable } from './coverage-tables.ts';
 
-describe('packets', () => {
-  it('are all documented', () => {
-    expect(Object.keys(PACKETS)).toEqual(Object.keys(PACKET_TYPE));
-  });
-
-  it('from clients have handlers', () => {
-    const clientPackets = Object.entries(PACKETS).filter(([, { from }]) => from !== 'hub');
-    expect(clientPackets.map(([name]) => name).sort()).toEqual(handledPackets().sort());
-  });
+it('every packet that a client may send after CONNECT has a handler', () => {
+  const unhandled = Object.keys(PACKET_TYPE).filter((type) => !HANDLERS.some(({ name }) => name === type));
+  expect(unhandled).toEqual(['CONNECT', 'CONNACK', 'SUBACK', 'UNSUBACK', 'PINGRESP']);
 });
 
 it('every reason code is used, except those that only hooks return', () => {
@@ -41,11 +29,7 @@ it('every documented limit is a configuration key', () => {
       ([, key]) => key!,
     ),
   );
-  const named = [
-    ...`${packetTable()}${propertyTable()}${reasonTable()}`.matchAll(
-      /`((?:mqtt\.[a-z]+_|topics\.|\[\[)[^`]+)`/g,
-    ),
-  ];
-  expect(named.length).toBeGreaterThan(20);
+  const named = [...reasonTable().matchAll(/`((?:mqtt\.[a-z]+_|topics\.|\[\[)[^`]+)`/g)];
+  expect(named.length).toBeGreaterThan(10);
   expect(named.map(([, key]) => key!).filter((key) => !keys.has(key))).toEqual([]);
 });
