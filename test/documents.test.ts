@@ -62,8 +62,10 @@ it.each(pages.filter(isShipped))('%s links only to files in the package', (page)
   expect(linksOf(page).filter(({ target }) => !isShipped(target))).toEqual([]);
 });
 
-it('README.md or the table of contents links to every page of the manual', () => {
-  const linked = ['README.md', 'docs/README.md'].flatMap(linksOf).map(({ target }) => target);
+it("README.md, the table of contents or the contributors' guide links to every page", () => {
+  const linked = ['README.md', 'docs/README.md', 'docs/internals/CONTRIBUTING.md']
+    .flatMap(linksOf)
+    .map(({ target }) => target);
   expect(pages.filter((page) => page.startsWith('docs/') && !linked.includes(page))).toEqual([]);
 });
 
