@@ -64,6 +64,7 @@ describe('run-time rules', () => {
         roleOf: () => undefined,
         onRoleChange: () => {},
       },
+      { ownerOf: () => undefined, onChange: () => {} },
     );
 
   beforeEach(async () => {
