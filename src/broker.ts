@@ -13,6 +13,7 @@ import { timers } from '../storage/base/timers.ts';
 import type { BrokerConfig } from './config/broker-config.ts';
 import { automaticFetchThreads } from './config/kafka-schema.ts';
 import { availableMemory } from './config/memory.ts';
+import { ErasureService } from './erasure/service.ts';
 import { LazyDelays } from './features/delayed/lazy-delays.ts';
 import { Backlogs } from './hub/backlogs/backlogs.ts';
 import { MemoryMonitor, type ProcessMemory } from './hub/memory-monitor.ts';
@@ -153,6 +154,20 @@ const services = ({
     name: 'deleted-users',
     isNeeded: always,
     create: ({ hub }) => ({ service: new DeletionSweeper(hub, importStoredPrincipals) }),
+  },
+  {
+    // After the admin API, whose caches an erasure must reach.
+    name: 'erasures',
+    isNeeded: always,
+    startsLast: true,
+    create: ({ hub, node, config: initial, messaging }) => {
+      let config = initial;
+      const service = new ErasureService({ hub, store: node.store, config: () => config, messaging });
+      const reconfigure = (next: BrokerConfig): void => {
+        config = next;
+      };
+      return { service, admins: { erasures: service }, reconfigure };
+    },
   },
   {
     // Last, so that a hub that fails to start writes no restore point.

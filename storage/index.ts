@@ -21,6 +21,7 @@ export { STAMPS_PER_MS } from './base/wall-time.ts';
 export { ArrivalClock } from './clock/arrival-clock.ts';
 export { loadGuardedClock } from './clock/clock-file.ts';
 export type { CompactionFailure } from './compaction/compaction.ts';
+export { type LogErasure, uncheckedSegments } from './compaction/erasure.ts';
 export {
   errorCodeOf,
   isOutOfDescriptors,
@@ -85,6 +86,7 @@ export {
   type StateRecord,
   StateTable,
   type StateTableOptions,
+  stampOf,
   stateRecordAt,
   writeStateRecords,
 } from './state/state-table.ts';

@@ -18,7 +18,7 @@ const LAYERS = {
     'added admin bridge handlers input transports cluster standalone system security queue share commands retained last persistence devices delivery reader order publish session outcomes events state-records subscriptions output records limits packets',
   'protocols/mqtt/cluster/': 'shares sessions devices retained',
   'src/':
-    'dashboard testing aedes cli embedded admin series lifecycle cluster import backup security hub topic-index metrics logging config features',
+    'dashboard testing aedes cli embedded admin series lifecycle erasure cluster import backup security hub topic-index metrics logging config features',
   'src/features/': 'delayed sinks queues schemas',
   'src/admin/':
     'dashboard cluster monitoring openapi node prometheus series schemas delayed sinks devices commands mqtt queues transactions groups tail records decoding topics security auth http',

@@ -27,6 +27,8 @@ export const FEATURE_LEVELS = {
   'stand-ins': 10,
   /** An older node ignores a rule with `{device}`, keeps a removed device's customer, and refuses a view that has one. */
   customers: 10,
+  /** An older node would keep its copies of an erased device's records. */
+  erasure: 10,
 } as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;

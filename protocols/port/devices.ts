@@ -1,5 +1,6 @@
 // MQTT devices: connected clients, offline sessions and recently seen client IDs.
 
+import type { ErasedMessages } from './erasures.ts';
 import type { QueueSize } from './mqtt-inspector.ts';
 import type { AppendRejected } from './partition.ts';
 import type { Denial, Principal } from './security.ts';
@@ -273,6 +274,8 @@ export interface MqttDeviceAdmin {
   retainedTopics(filters: readonly string[]): Promise<string[] | undefined>;
   /** Deletes the retained ones among the leftovers. */
   deleteLeftovers(name: string, removedAtMs: number): Promise<AppendRejected | undefined>;
+  /** Deletes the retained messages of the filters that an erasure includes. Resolves with whether none is left. @internal */
+  eraseRetained(filters: readonly string[], includes: ErasedMessages['includes']): Promise<boolean>;
   /** The added or removed devices whose sessions this node cannot update, with the cause. */
   changeProblem(): string | undefined;
   /** Why some of this node's client events cannot be written now. */

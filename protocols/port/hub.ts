@@ -7,6 +7,7 @@ import type { Arrivals } from './arrivals.ts';
 import type { Authenticator, UserAdmin } from './authentication.ts';
 import type { Cluster } from './cluster.ts';
 import type { Delays } from './delayed.ts';
+import type { Erasures } from './erasures.ts';
 import type { DiskSpace, LogDirs } from './log-dirs.ts';
 import type { Mapping } from './mapping.ts';
 import type { Histogram } from './metrics.ts';
@@ -132,6 +133,7 @@ export interface Hub extends Security {
   readonly arrivals: Arrivals;
   readonly commandCutoffs: CommandCutoffs;
   readonly unretained: UnretainedCommands;
+  readonly erasures: Erasures;
   readonly settings: HubSettings;
   readonly cluster: Cluster;
   readonly logDirs: LogDirs;

@@ -27,6 +27,7 @@ export type * from './decoding.ts';
 export type * from './delayed.ts';
 export type * from './device-logins.ts';
 export type * from './devices.ts';
+export type * from './erasures.ts';
 export type * from './front-end.ts';
 export type * from './hub.ts';
 export type * from './kafka-admin.ts';

@@ -20,6 +20,7 @@ import { commandRoutes } from './commands/routes.ts';
 import { customerRoutes } from './customers/routes.ts';
 import { dashboardRoutes } from './dashboard/routes.ts';
 import { delayedRoutes } from './delayed/routes.ts';
+import { erasureRoutes } from './devices/erasure-routes.ts';
 import { deviceMessagesRoute } from './devices/messages-route.ts';
 import { groupOffsetRoutes } from './groups/offset-routes.ts';
 import { groupRoutes } from './groups/routes.ts';
@@ -177,6 +178,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   authRoutes(server, target, auth);
   userRoutes(server, target);
   deviceLoginRoutes(server, target);
+  erasureRoutes(server, target);
   customerRoutes(server, target);
   ruleRoutes(server, target);
   quotaRoutes(server, target);

@@ -38,7 +38,7 @@ export async function restorePoint(
       const runIds = catalog.runIdsByLog();
       for (const [id, log] of catalog.logs.entries) {
         const segments = new Map(runIds.get(id)?.map((runId) => [runId, catalog.runs.get(runId)!]));
-        const hasGaps = log.cleanedOffset !== undefined || log.damaged !== undefined;
+        const hasGaps = (log.cleanedOffset ?? log.damaged ?? log.erasures) !== undefined;
         await logs.add({ ...log, hasGaps, producers: catalog.producers.get(id) }, segments);
       }
       let writtenBytes = 0;

@@ -41,6 +41,7 @@ import { databaseOf } from '../topic-index/row-store.ts';
 import { HubTopicIndex } from '../topic-index/topic-index.ts';
 import { createSingleNodeCluster } from './cluster.ts';
 import { StoredCommandCutoffs } from './command-cutoff.ts';
+import { StoredErasures } from './erasures/erasures.ts';
 import { BlockIdAllocator } from './id-allocator.ts';
 import {
   DEFAULT_REPLICATION_FACTOR,
@@ -221,6 +222,7 @@ export class LocalHub implements Hub {
   readonly arrivals: Hub['arrivals'];
   readonly commandCutoffs = new StoredCommandCutoffs();
   readonly unretained = new StoredUnretainedCommands();
+  readonly erasures: StoredErasures = new StoredErasures(this);
   readonly logDirs: HubLogDirs;
   readonly schemas: LazySchemas;
   readonly settings: HubSettings;
@@ -439,6 +441,7 @@ export class LocalHub implements Hub {
     const isUpgraded = () => allowsFeature(this.cluster, 'kept-lifetime');
     await this.commandCutoffs.open(metaStore, { clock, arrivals, isUpgraded });
     await this.unretained.open(metaStore, clock, topics);
+    await this.erasures.open(metaStore);
   }
 
   /** Closes the tailers and state tables, but not the stores. Idempotent. */
@@ -448,6 +451,7 @@ export class LocalHub implements Hub {
     this.logDirs.close();
     this.commandCutoffs.close();
     this.unretained.close();
+    this.erasures.close();
     this.mapping.redirects.close();
     for (const tailer of this.#tailers) tailer.close();
     for (const table of this.#tables) table.close();

@@ -6,6 +6,7 @@ import type { FrontEnd, MessagingDirectory, Service, ServiceAdmins } from '../..
 import type { Backups } from '../backup/backups.ts';
 import type { ContinuousBackup } from '../backup/continuous.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
+import type { ErasureService } from '../erasure/service.ts';
 import type { Backlogs } from '../hub/backlogs/backlogs.ts';
 import type { LocalHub } from '../hub/hub.ts';
 import type { OpenNode } from './node.ts';
@@ -13,6 +14,7 @@ import type { OpenNode } from './node.ts';
 /** Adds the admin interfaces whose types the port cannot name. */
 export interface Admins extends ServiceAdmins {
   readonly backlogs?: Pick<Backlogs, 'list'> | undefined;
+  readonly erasures?: ErasureService | undefined;
   readonly backups?: Backups | undefined;
   readonly continuousBackup?: ContinuousBackup | undefined;
 }

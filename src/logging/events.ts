@@ -221,6 +221,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'sink-paused': 'A sink is paused. It sends nothing until `polylog sinks resume`.',
     'sink-record-rejected':
       "A sink's target rejected a record permanently. It was written to the dead-letter topic, or remembered for `polylog sinks redrive`.",
+    'erasure-done': 'The messages of erased devices are gone from every replica.',
     'backlog-given-up':
       'Space was short, so records past their retention were deleted before a bridge or sink had forwarded them.',
     'sink-records-lost': 'Records were deleted from the log before a sink had read them.',

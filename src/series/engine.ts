@@ -57,7 +57,8 @@ export class SeriesEngine {
       return undefined;
     if (!this.#configIds.has(config)) this.#configIds.set(config, this.#nextConfigId++);
     const { topicId, leaderEpoch, compactionCount } = partition;
-    return `${topicId}/${partition.partition}/${leaderEpoch}/${compactionCount}/${this.#configIds.get(config)}`;
+    const erasures = this.hub.erasures.versionOf(topicId);
+    return `${topicId}/${partition.partition}/${leaderEpoch}/${compactionCount}/${erasures}/${this.#configIds.get(config)}`;
   }
 
   /**

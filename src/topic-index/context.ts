@@ -8,7 +8,7 @@ import type { RowStore } from './row-store.ts';
 import type { StoredSpans } from './stored-spans.ts';
 
 export interface IndexHost
-  extends Pick<Hub, 'topics' | 'cluster' | 'clock' | 'log' | 'memory' | 'cacheSpace'> {
+  extends Pick<Hub, 'topics' | 'cluster' | 'clock' | 'log' | 'memory' | 'cacheSpace' | 'erasures'> {
   readonly mapping: HubMapping;
 }
 

@@ -341,7 +341,7 @@ export class PartitionIndex {
   }
 
   readonly #mayReturn = (from: number, to: number): boolean =>
-    !this.#isCompacted ||
+    !(this.#isCompacted || this.#context.hub.erasures.versionOf(this.partition.topicId) !== undefined) ||
     this.partition.lostRanges?.some(({ offset, endOffset }) => offset < to && endOffset > from) === true;
 
   get #isCompacted(): boolean {

@@ -405,7 +405,7 @@ export function forEachStateRecord(
 }
 
 /** Returns 0 if the record has no stamp. State records have no other header. */
-function stampOf(cursor: BatchCursor): number {
+export function stampOf(cursor: BatchCursor): number {
   const hasStamp = cursor.nextHeader() && cursor.itemEnd - cursor.itemStart === STAMP_BYTES;
   return hasStamp ? cursor.bytes.readDoubleBE(cursor.itemStart) : 0;
 }

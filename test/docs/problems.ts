@@ -6,6 +6,8 @@ const FOLDER = 'src/admin/monitoring';
 const CONDITIONS: Record<string, string> = {
   'backlog-given-up':
     'In the last seven days, a node deleted [spared records](storage.md#backlogs-of-bridges-and-sinks) because space was short',
+  'erasure-stalled':
+    'An [erasure](../operations/customers.md#erasing-a-device) waits, for example for a stopped node, an open transaction, a repair or disk space',
   'backlog-spared':
     'Records outlast the built-in retention, because a bridge or sink [has not forwarded them](storage.md#backlogs-of-bridges-and-sinks)',
   'backup-at-risk':

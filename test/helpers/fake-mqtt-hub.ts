@@ -265,6 +265,7 @@ export class FakeHub implements Hub {
   readonly queues = new LazyQueues(this);
   readonly clock = new TestClock(1_700_000_000_000);
   readonly arrivals = new ArrivalClock(this.clock);
+  readonly erasures = { versionOf() {}, coversDelayed: () => false, onErased: () => () => {} };
   readonly commandCutoffs = { current: {}, async raise() {}, async noteUpgrade() {} };
   readonly unretained = { includes: () => false, add() {}, interrupt() {}, flush: async () => true };
   readonly log = new TestLog();

@@ -17,6 +17,7 @@ import { cancelForDevice } from './device-cancel.ts';
 import { listDeliveries, nodeDeliveries } from './device-deliveries.ts';
 import { countLeftovers, deleteLeftovers, retainedTopics } from './device-leftovers.ts';
 import { type KnownDevice, lastConnectionOf, readDeviceDetail, readDeviceView } from './device-views.ts';
+import { eraseRetained } from './erase-retained.ts';
 import { liveDevices } from './live-devices.ts';
 import { MissedCommands } from './missed-commands.ts';
 import { byCodeUnits, SmallestNames } from './name-page.ts';
@@ -193,6 +194,7 @@ export function createDeviceAdmin(
       return isLoaded ? retainedTopics(context, filters) : undefined;
     },
     deleteLeftovers: (name, removedAtMs) => deleteLeftovers(context, name, removedAtMs),
+    eraseRetained: (filters, includes) => eraseRetained(context, filters, includes),
     changeProblem: () => added.problem,
     wrongAddresses: () => context.addresses.list(),
     overtaken: () => overtaken.clientIds(),

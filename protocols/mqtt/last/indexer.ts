@@ -3,7 +3,14 @@
 
 import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
-import type { Hub, Partition, RecordCursor, RecordRange, TopicView } from '../../port/index.ts';
+import type {
+  ErasedMessages,
+  Hub,
+  Partition,
+  RecordCursor,
+  RecordRange,
+  TopicView,
+} from '../../port/index.ts';
 import { markCommittedOnly } from '../../records/committed.ts';
 import { encodeCheckpoint, restoreCheckpoint } from './checkpoint.ts';
 import type { LastValueIndex } from './last-value-index.ts';
@@ -110,6 +117,22 @@ export class Indexer {
       if (this.#isClosed) return;
       index.addRetained(value);
     }
+  }
+
+  /** Removes the rows of erased records, also from the checkpoint. Rejects if a partition cannot be read. */
+  async erase({ topicIds, includes }: ErasedMessages): Promise<void> {
+    const partitions = [...this.#followers.keys()].filter(({ topicId }) => topicIds.includes(topicId));
+    // A read that began before the rewrite may still add such rows.
+    if (!(await this.reach(this.ends(partitions)))) throw new Error('the last values cannot be updated');
+    for (let row = 1; row !== 0 && !this.#isClosed; row = this.index.erase(row, includes)) {
+      await nextSlice('indexes');
+      while (this.#pause !== undefined) await this.#pause;
+    }
+    while ((this.#saving ?? this.#pause) !== undefined) await (this.#saving ?? this.#pause);
+    if (this.#isClosed) throw new Error('the last values are being replaced');
+    this.index.needsCheckpoint = true;
+    this.#saveIfDue();
+    await this.#saving;
   }
 
   async close(): Promise<void> {

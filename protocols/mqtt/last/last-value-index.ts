@@ -10,7 +10,7 @@ import { ATTRIBUTE, nameIs } from '../../mapping/attribute-names.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
 import type { Predecessor } from '../../mapping/own-history.ts';
 import { RecordTopic } from '../../mapping/record-topic.ts';
-import type { LastValue, Partition, RecordCursor } from '../../port/index.ts';
+import type { ErasedMessages, LastValue, Partition, RecordCursor } from '../../port/index.ts';
 import { type Cut, Cuts, type RowState } from './cuts.ts';
 import { compareNames, matchesName, rangeOfFilter } from './name-order.ts';
 import { PositionTable, rowBytes } from './position-table.ts';
@@ -175,6 +175,16 @@ export class LastValueIndex {
       if (!isInLog || table.groups(table.nameOf(row)).next().value.length === 1) this.#remove(row);
     }
     return row < table.rowEnd ? row : 0;
+  }
+
+  /** Like {@link sweep}, for the rows of erased records. */
+  erase(fromRow: number, includes: ErasedMessages['includes']): number {
+    const { table } = this;
+    const endRow = Math.min(table.rowEnd, fromRow + Math.ceil(STEPS_PER_SLICE / STEPS_PER_HIT));
+    for (let row = fromRow; row < endRow; row++)
+      if (table.sourceOf(row) !== 0 && includes(table.nameOf(row).toString(), table.stampOf(row)))
+        this.#remove(row);
+    return endRow < table.rowEnd ? endRow : 0;
   }
 
   #keepsForRetained(row: number, { partition, savedPosition }: Source): boolean {

@@ -72,6 +72,7 @@ export class LastValues implements MqttLastValues {
     this.#options = options;
     this.reconfigure();
     const { hub } = options;
+    hub.erasures.onErased(async (messages) => this.#indexer?.erase(messages));
     hub.guardRemovals(async ({ topicId, partition }, endOffset) => {
       const log = hub.topics.getById(topicId)?.partitions[partition];
       if (log !== undefined && Number.isFinite(endOffset))

@@ -395,7 +395,8 @@ export class Queues {
       const isCompacted = this.#options.hub.topics
         .get(partition.topic)
         ?.config.cleanupPolicy.includes('compact');
-      isExact &&= offline.isExact && !isCompacted && (live === 0 || offset >= partition.logStartOffset);
+      const hasGaps = isCompacted || this.#options.hub.erasures.versionOf(partition.topicId) !== undefined;
+      isExact &&= offline.isExact && !hasGaps && (live === 0 || offset >= partition.logStartOffset);
     }
     if (count > 0)
       isExact &&=

@@ -1,9 +1,11 @@
 // Changes the customer of devices. A move releases a device, cancels its commands and then assigns it. The device has no
 // customer in between, so a repeat completes an interrupted move.
+
 import { resourceOwner } from '../../../protocols/access/owners.ts';
 import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import type { DeviceCustomers, DeviceOutcome, Principal } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { requireErasable, startErasure } from '../devices/erasure-routes.ts';
 import { refreshAllNodes, refreshMetadata } from '../http/nodes.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireSuccess } from '../security/errors.ts';
@@ -18,7 +20,7 @@ export interface Assignment {
   readonly names: readonly string[];
   readonly customer: string | undefined;
   /** Without it, a device with history gets no new customer. */
-  readonly history: 'keep' | undefined;
+  readonly history: 'keep' | 'erase' | undefined;
 }
 
 interface Cancelled {
@@ -42,15 +44,22 @@ export async function assignDevices(
   const changing = names.filter(
     (name) => hub.users.devices.added.has(name) && customers.of(name) !== customer,
   );
-  const checked = customer === undefined || choice !== undefined ? [] : changing;
-  const histories = await findHistory(target, resourceOwner(hub.access, actor), checked);
+  const checked = customer === undefined || choice === 'keep' ? [] : changing;
+  const scope = choice === 'erase' ? 'unerasable' : 'all';
+  if (choice === 'erase') await requireErasable(target, changing);
+  const histories = await findHistory(target, resourceOwner(hub.access, actor), checked, scope);
 
   const leaving = changing.filter((name) => !histories.has(name));
   requireSuccess(await customers.release(actor, leaving));
-  const moving = names.filter((name) => !histories.has(name) && customers.isMoving(name));
+  // An erasure cancels the commands itself, and hides its device from the next customer until it is done.
+  const erased = choice === 'erase' ? leaving : [];
+  const unstarted = erased.length > 0 ? await startErasure(target, actor, erased) : [];
+  const moving = names.filter(
+    (name) => !histories.has(name) && !erased.includes(name) && customers.isMoving(name),
+  );
   const cancellations = await cancelCommands(target, moving);
 
-  const interrupted = new Set(moving.filter((name) => !cancellations.has(name)));
+  const interrupted = new Set([...unstarted, ...moving.filter((name) => !cancellations.has(name))]);
   const due = names.filter((name) => !histories.has(name) && !interrupted.has(name));
   const outcomes = requireSuccess(await customers.assign(actor, due, customer));
   await refreshAllNodes(hub);

@@ -1,9 +1,11 @@
 // Counts or cancels the delayed messages on devices' topics. Only the leader of the delay topic knows them.
+
 import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import type { DelayedMessage } from '../../../protocols/port/index.ts';
 import { DELAY_TOPIC } from '../../../protocols/records/delay-topic.ts';
+import { mqttTopicOf } from '../../features/delayed/kafka-target.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { DeviceFilters, historyFilters } from './device-filters.ts';
+import { DeviceFilters, type HistoryScope, historyFilters } from './device-filters.ts';
 
 export const DELAYED_OF_DEVICES_METHOD = 'admin/delayed-of-devices';
 const LEADER_TIMEOUT_MS = 60_000;
@@ -11,8 +13,8 @@ const PAGE_SIZE = 1000;
 
 export interface DelayedRequest {
   readonly names: readonly string[];
-  /** `count` covers all of a device's topics. */
-  readonly action: 'count' | 'cancel-commands';
+  /** A scope counts the messages in it. */
+  readonly action: HistoryScope | 'cancel-commands';
 }
 
 /** Returns a number for each name, or undefined if the queue is unavailable or some messages may remain. */
@@ -43,13 +45,13 @@ export async function serveDelayedOfDevices(
   const queue = hub.delays?.queue;
   if (queue?.summary() === undefined) return undefined;
   const filters =
-    action === 'count'
-      ? historyFilters(hub, names)
+    action !== 'cancel-commands'
+      ? historyFilters(hub, names, action)
       : new DeviceFilters(names, (name) => deviceTopicsOf(hub.settings).filters('commands', name));
   const counts = new Map(names.map((name) => [name, 0]));
   const devicesById = new Map<string, string[]>();
   const matches = ({ id }: { readonly id: string }, message: DelayedMessage): boolean => {
-    const devices = filters.devicesOf(mqttTopicOf(target, message));
+    const devices = filters.devicesOf(mqttTopicOf(hub, message));
     if (devices.length > 0) devicesById.set(id, devices);
     return devices.length > 0;
   };
@@ -57,7 +59,7 @@ export async function serveDelayedOfDevices(
   do {
     const page = await queue.list({ after, limit: PAGE_SIZE, matches }).catch(() => undefined);
     if (page === undefined) return undefined;
-    if (action !== 'count') {
+    if (action === 'cancel-commands') {
       const outcomes = await Promise.all(page.items.map(({ id }) => queue.cancel(id).catch(() => 'failed')));
       if (outcomes.some((outcome) => outcome !== 'cancelled' && outcome !== 'not-found')) return undefined;
     }
@@ -67,10 +69,4 @@ export async function serveDelayedOfDevices(
     after = page.next;
   } while (after !== undefined);
   return [...counts.values()];
-}
-
-function mqttTopicOf({ messaging }: AdminTarget, message: DelayedMessage): string {
-  if (message.protocol === 'mqtt') return message.topic;
-  const header = message.headers.findLast(({ name }) => name.toString() === 'mqtt.topic')?.value;
-  return messaging?.mappings.ofRecord(message.topic, message.key, header ?? undefined).messageTopic ?? '';
 }

@@ -1,6 +1,9 @@
 // The MQTT topics that belong to some devices.
+
 import { DEVICE_LEVEL } from '../../../protocols/access/customers.ts';
 import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
+import { covers } from '../../../protocols/mapping/pattern.ts';
+import { filterPattern } from '../../../protocols/mapping/reach.ts';
 import { matchesLevels } from '../../../protocols/mapping/topic-filter.ts';
 import type { Hub } from '../../../protocols/port/index.ts';
 import { widestLevels } from '../../security/rules/filter-index.ts';
@@ -23,12 +26,22 @@ export class DeviceFilters {
   }
 }
 
+/** `unerasable` leaves out the topics of `[device_topics]`, which an erasure covers. */
+export type HistoryScope = 'all' | 'unerasable';
+
 /** The topics of `[device_topics]`, and any others that a rule opens to a device's customer. */
-export function historyFilters({ settings, rules }: Hub, names: readonly string[]): DeviceFilters {
+export function historyFilters(
+  { settings, rules }: Hub,
+  names: readonly string[],
+  scope: HistoryScope,
+): DeviceFilters {
   const templates = rules.list().flatMap(({ name }) => (name.includes(DEVICE_LEVEL) ? name : []));
   const topics = deviceTopicsOf(settings);
-  return new DeviceFilters(names, (name) => [
-    ...topics.ownFilters(name),
-    ...templates.map((template) => widestLevels(template.replace(DEVICE_LEVEL, () => name)).join('/')),
-  ]);
+  return new DeviceFilters(names, (name) => {
+    const own = topics.ownFilters(name);
+    const others = templates
+      .map((template) => widestLevels(template.replace(DEVICE_LEVEL, () => name)).join('/'))
+      .filter((filter) => !own.some((each) => covers(filterPattern(each), filterPattern(filter))));
+    return scope === 'all' ? [...own, ...others] : others;
+  });
 }

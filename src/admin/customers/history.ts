@@ -5,7 +5,7 @@ import { partitionsOf } from '../commands/scan-newest.ts';
 import { AdminError } from '../http/errors.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { delayedOfDevices } from './delayed.ts';
-import { type DeviceFilters, historyFilters } from './device-filters.ts';
+import { type DeviceFilters, type HistoryScope, historyFilters } from './device-filters.ts';
 
 const SEARCH_MS_MAX = 60_000;
 /** After this many bytes, the search leaves out the devices that it has found. */
@@ -19,13 +19,14 @@ export async function findHistory(
   target: AdminTarget,
   owner: string,
   names: readonly string[],
+  scope: HistoryScope,
 ): Promise<Map<string, History>> {
   const { hub, messaging } = target;
   const histories = new Map<string, History>();
-  if (names.length === 0) return histories;
-  const filters = historyFilters(hub, names);
+  const filters = historyFilters(hub, names, scope);
+  if (filters.of(names).length === 0) return histories;
   // A delayed message that falls due meanwhile becomes a record, so the log comes last.
-  const delayed = await delayedOfDevices(target, { names, action: 'count' });
+  const delayed = await delayedOfDevices(target, { names, action: scope });
   const retained = await messaging?.devices.retainedTopics(filters.of(names));
   if (delayed === undefined || retained === undefined) return new Map(names.map((name) => [name, 'unknown']));
   for (const [index, name] of names.entries()) if (delayed[index]! > 0) histories.set(name, 'delayed');

@@ -19,9 +19,9 @@ const assignmentSchema = z
   .strictObject({
     ...namesSchema.shape,
     customer: customerName.nullable().meta({ description: 'Null leaves the devices without a customer.' }),
-    history: z.enum(['keep']).optional().meta({
+    history: z.enum(['keep', 'erase']).optional().meta({
       description:
-        '`keep` lets the customer see earlier messages. Without it, a device that has any is refused.',
+        '`keep` lets the customer see earlier messages, and `erase` starts their erasure. Without it, a device that has any is refused.',
     }),
   })
   .meta({ id: 'DeviceAssignment', description: 'The devices and their new customer.' });

@@ -14,6 +14,7 @@ import type { CompactionFailure, MergeFailure, ScrubStatus, StoreCounters } from
 import type { Backups } from '../../backup/backups.ts';
 import type { ContinuousBackup } from '../../backup/continuous.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
+import type { ErasureService } from '../../erasure/service.ts';
 import type { Backlogs } from '../../hub/backlogs/backlogs.ts';
 import type { Recovery } from '../../lifecycle/recovery.ts';
 
@@ -24,6 +25,7 @@ export interface AdminTarget {
   readonly storeCounters: Readonly<StoreCounters>;
   readonly startedAtMs: number;
   readonly backlogs?: Pick<Backlogs, 'list'> | undefined;
+  readonly erasures?: ErasureService | undefined;
   readonly backups?: Backups | undefined;
   readonly continuousBackup?: Pick<ContinuousBackup, 'status' | 'keepPoint' | 'storeLedger'> | undefined;
   readonly groups: GroupAdmin;

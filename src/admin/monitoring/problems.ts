@@ -107,6 +107,7 @@ const NODE_CHECKS: readonly Check[] = [
   bridges,
   sinks,
   backlogs,
+  stalledErasures,
   delayedMessages,
   queues,
   schemaRegistry,
@@ -539,6 +540,14 @@ async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> {
         link,
       );
   }
+}
+
+function* stalledErasures({ target: { erasures } }: CheckContext): Generator<Problem> {
+  const obstacle = erasures?.localStatus.obstacle;
+  if (obstacle === undefined) return;
+  const count = erasures!.names('pending').length;
+  const devices = count === 1 ? '1 device' : `${count} devices`;
+  yield warning('erasure-stalled', `the erasure of ${devices} waits: ${obstacle}`, pageLink('devices'));
 }
 
 async function* backlogs({ target }: CheckContext): AsyncGenerator<Problem> {

@@ -58,6 +58,8 @@ const logSchema = z.object({
   usedEndOffset: count.optional(),
   /** Set once the log has been compacted. The runs hold no record that was superseded below this offset. */
   cleanedOffset: count.optional(),
+  /** Set once an erasure may have left gaps. The runs hold no record of this many finished erasures. */
+  erasures: count.optional(),
   /** Offset ranges that were unreadable on the hub. */
   damaged: z.array(z.tuple([count, count])).optional(),
   volume: z.string().optional(),

@@ -1,11 +1,13 @@
 // Writes the points of one generation. A generation has one writer at a time: a hub continues it only while its newest
 // point is the hub's own, and otherwise starts a new one. Packs are never shared between generations.
+
 import * as z from 'zod';
 import { assert } from '../../../storage/base/assert.ts';
 import type { MemoryBudget } from '../../../storage/base/memory-budget.ts';
 import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import { sum } from '../../../storage/base/sum.ts';
 import type { Clock, Logger, Random } from '../../../storage/index.ts';
+import { ERASED_TOPIC_PREFIX } from '../../hub/erasures/records.ts';
 import { BackupError, DamagedObject } from '../format.ts';
 import type { Capture, PointSource } from '../point-source.ts';
 import { type Baseline, Catalog } from './catalog.ts';
@@ -225,7 +227,8 @@ export class Generation {
     // Compacted logs come first, which leaves compaction the least time to overtake the instant.
     for (const log of logs.toSorted((a, b) => Number(b.compacts) - Number(a.compacts))) {
       if (!mayRun('backup')) await nextSlice('backup');
-      const result = await this.#uploader.upload(log, volumes.get(logIdOf(log)));
+      const erasures = metadata.get(ERASED_TOPIC_PREFIX + log.topicId) as number | undefined;
+      const result = await this.#uploader.upload(log, volumes.get(logIdOf(log)), erasures);
       const isTolerated = result === 'retention' && toleratesRetention && !log.topic.startsWith('__');
       if (result !== 'complete' && !isTolerated) outcome = result;
     }

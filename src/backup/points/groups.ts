@@ -47,6 +47,7 @@ export class Groups {
   readonly #limits: GroupLimits;
   #open: { readonly id: number; bytes: number; points: number } | undefined;
   #groupBytesMax = GROUP_BYTES_MIN;
+  readonly #condemned = new Set<number>();
   #isReviewDue = true;
 
   constructor(catalog: Catalog, packs: PackWriter, nextId: number, limits: GroupLimits) {
@@ -72,20 +73,31 @@ export class Groups {
     this.#packs.add(block);
   }
 
+  /** Keeps the next point from needing the packs of these groups, which hold erased records. */
+  condemn(groups: readonly number[]): void {
+    for (const id of groups) this.#condemned.add(id);
+    if (this.#open !== undefined && this.#condemned.has(this.#open.id)) this.#close();
+  }
+
   onRunRemoved(): void {
     this.#isReviewDue = true;
   }
 
   /**
-   * Retires dead groups, and rewrites at most about one group's size of sparse or fragmented ones. Call once per point.
+   * Retires dead groups, and rewrites at most about one group's size of sparse or fragmented ones, or else all condemned
+   * ones. Call once per point.
    * Resolves to whether it has rewritten any, which can join runs.
    */
   async consolidate(repository: Repository, generation: string): Promise<boolean> {
     if (this.#open !== undefined && ++this.#open.points >= this.#mergedPacks) this.#close();
     if (!this.#isReviewDue) return false;
-    const victims = this.#chooseVictims(await this.retireDead());
+    const groups = await this.retireDead();
+    const condemned = groups.filter(({ id }) => this.#condemned.has(id));
+    // One rewrite for all, so that a failure changes no run.
+    const victims = condemned.length > 0 ? condemned : this.#chooseVictims(groups);
     if (victims.length > 0) await this.#rewrite(victims, repository, generation);
     else this.#isReviewDue = false;
+    this.#condemned.clear();
     return victims.length > 0;
   }
 

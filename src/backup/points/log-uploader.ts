@@ -2,6 +2,7 @@
 //
 // The copy of a compacted log keeps the records that the hub has removed since. That is harmless as long as it also has
 // every later tombstone and transaction marker. If the hub may have purged one before its upload, the copy starts again.
+// It also does after an erasure.
 import { describeBatch, fitGap, type LogSlice } from '../../../storage/backup/index.ts';
 import { assert } from '../../../storage/base/assert.ts';
 import { BackupError } from '../format.ts';
@@ -93,15 +94,21 @@ export class LogUploader {
     return !isStale;
   }
 
-  async upload(log: CapturedLog, volume: string | undefined): Promise<UploadOutcome> {
+  /** @param erasures the topic's `Erasures.versionOf` at the instant */
+  async upload(log: CapturedLog, volume: string | undefined, erasures?: number): Promise<UploadOutcome> {
     const id = logIdOf(log);
+    const stored = this.#catalog.logs.get(id);
+    if (stored !== undefined && (erasures ?? 0) !== (stored.erasures ?? 0)) {
+      this.#groups.condemn((this.#runIds.get(id) ?? []).map((runId) => this.#catalog.runs.get(runId)!.group));
+      this.discardRuns(id);
+    }
     const { endOffset, leaderEpoch, usedEndOffset, producers } = log;
     const previous = this.#catalog.logs.get(id);
     const continues = previous !== undefined && (await this.#canContinue(log, previous));
     const startOffset = continues ? await this.#startOffsetOf(log, previous) : log.startOffset;
     if (!continues) this.#restart(log, startOffset);
     this.#removeRunsBelow(id, startOffset);
-    this.#update(id, { startOffset, leaderEpoch, usedEndOffset, volume, isStale: undefined });
+    this.#update(id, { startOffset, leaderEpoch, usedEndOffset, volume, erasures, isStale: undefined });
     // The copy has a tail that the hub has lost, and keeps the producer snapshot that belongs to it.
     if (continues && previous.endOffset > endOffset) return 'complete';
     this.#unfinished.add(id);

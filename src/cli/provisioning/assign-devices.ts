@@ -1,4 +1,5 @@
 // `polylog devices assign`.
+
 import type { DeviceResults } from '../../admin/security/device-logins.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
@@ -6,6 +7,7 @@ import { print } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { DeviceFile, updateFile } from './device-file.ts';
 import { sendDevices } from './device-requests.ts';
+import { awaitErasures } from './erase-devices.ts';
 import { appendHistory } from './history-file.ts';
 import { type FileOptions, namesWith, printOutcomes, rejectSkipped } from './report.ts';
 import { rejectNamesWith, requestedNames, shortList } from './requested-names.ts';
@@ -14,6 +16,7 @@ export interface AssignOptions extends FileOptions {
   readonly customer?: string;
   readonly none?: true;
   readonly keepHistory?: true;
+  readonly erase?: true;
   readonly confirm?: true;
 }
 
@@ -21,10 +24,13 @@ type Result = DeviceResults['results'][number];
 
 const REASONS = {
   'has-history':
-    'The new customer would see earlier messages. To allow that, use --keep-history. Otherwise, give the device a new name',
+    'The new customer would see earlier messages. Use --erase, or allow that with --keep-history, or give the device a new name',
   'not-a-device': 'The user is not marked as a device. Run polylog devices mark',
   interrupted: 'The move did not finish, so the device may have no customer. Run the same command again',
 };
+
+const UNERASABLE =
+  'A rule with {device} would show messages that no erasure reaches. Add their topics to [device_topics]';
 
 export async function assignDevices(
   admin: AdminClient,
@@ -40,7 +46,7 @@ export async function assignDevices(
   if (customer === null && !options.none)
     throw new CommandError('Give the customer with --customer NAME, or use --none.', EXIT.usage);
   const devices = [...(await requestedNames(operands, options, io))].map((name) => ({ name }));
-  const request = { devices, customer, history: options.keepHistory && 'keep' };
+  const request = { devices, customer, history: options.erase ? 'erase' : options.keepHistory && 'keep' };
   const results: Result[] = [];
   let isBackedUp = true;
   const outcomes = await sendDevices(admin, 'assign', request, io, {
@@ -64,7 +70,8 @@ export async function assignDevices(
         changed.map((username) => ({ event: 'assigned', username, customer })),
       ),
     );
-  rejectSkipped(outcomes, REASONS, io);
+  if (options.erase) await awaitErasures(admin, [...changed, ...namesWith(outcomes, 'unchanged')], io);
+  rejectSkipped(outcomes, options.erase ? { ...REASONS, 'has-history': UNERASABLE } : REASONS, io);
   if (!isBackedUp)
     throw new CommandError(
       'The assignments are in effect, but not in the backup target, so a restore could undo them. The hub keeps trying; see polylog status.',

@@ -3,6 +3,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { DeviceLoginView } from '../../../protocols/port/index.ts';
 import { parseDuration, parseTimeSpec } from '../../../storage/base/time-spec.ts';
+import type { DeviceErasure } from '../../admin/devices/erasure-routes.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { parsePositiveInteger } from '../arguments.ts';
 import { parseHost } from '../init/command.ts';
@@ -19,6 +20,7 @@ import type { AddOptions } from './add-devices.ts';
 import type { AssignOptions } from './assign-devices.ts';
 import type { MarkOptions, RemoveOptions } from './change-devices.ts';
 import type { PasswdOptions } from './change-passwords.ts';
+import type { EraseOptions } from './erase-devices.ts';
 import type { ReadmitOptions } from './readmit-devices.ts';
 import type { FileOptions } from './report.ts';
 
@@ -122,12 +124,48 @@ export function addProvisioningCommand(cli: CommandLine, devices: Command): void
   );
   addAssignCommand(cli, devices);
   addLoginsCommand(cli, devices);
+  addEraseCommands(cli, devices);
+}
+
+function addEraseCommands(cli: CommandLine, devices: Command): void {
+  addNamesCommand(
+    devices,
+    'erase',
+    "erase devices' messages for good; without --yes, only list what that covers",
+    ['devices erase truck-7', 'devices erase --from returned.txt --yes'],
+  )
+    .option('--yes', 'erase the messages, and wait until every replica has done so')
+    .action(
+      adminAction(cli, async (admin, options: EraseOptions, names: string[]) => {
+        const { eraseDevices } = await import('./erase-devices.ts');
+        await eraseDevices(admin, names, options, cli.io);
+      }),
+    );
+  addAdminCommand(devices, 'erasures', "list each device's latest erasure, and why one has to wait", [
+    'devices erasures',
+  ]).action(
+    adminAction(cli, (admin, options: AdminOptions) =>
+      printItems(
+        cli.io,
+        options,
+        admin.items<DeviceErasure>('/api/v1/device-erasures'),
+        ['DEVICE', 'STATE', 'CUTOFF', 'DONE', 'WAITS-FOR'],
+        ({ name, state, cutoffMs, doneAtMs, obstacle = null }) => [
+          name,
+          state,
+          ...[cutoffMs, doneAtMs].map(formatTimestamp),
+          obstacle,
+        ],
+      ),
+    ),
+  );
 }
 
 function addAssignCommand(cli: CommandLine, devices: Command): void {
   addNamesCommand(devices, 'assign', 'give devices to a customer; safe to repeat', [
     'devices assign truck-7 --customer acme',
     'devices assign --from sold.txt --customer borg --keep-history',
+    'devices assign truck-7 --customer borg --erase',
     'devices assign truck-7 --none',
     'devices assign --confirm',
   ])
@@ -137,10 +175,16 @@ function addAssignCommand(cli: CommandLine, devices: Command): void {
       new Option('--keep-history', "let the customer see the devices' earlier messages").conflicts('none'),
     )
     .addOption(
+      new Option('--erase', "erase the devices' earlier messages for good, and wait for that").conflicts(
+        'keepHistory',
+      ),
+    )
+    .addOption(
       new Option('--confirm', 'after a restore: confirm that every device has the right customer').conflicts([
         'customer',
         'none',
         'keepHistory',
+        'erase',
         'from',
         'column',
       ]),

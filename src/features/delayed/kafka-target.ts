@@ -2,7 +2,13 @@
 
 import { ownerOf } from '../../../protocols/access/owners.ts';
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
-import type { DelayedRecord, DelayRefusal, DelayResolution, Hub } from '../../../protocols/port/index.ts';
+import type {
+  DelayedMessage,
+  DelayedRecord,
+  DelayRefusal,
+  DelayResolution,
+  Hub,
+} from '../../../protocols/port/index.ts';
 import { DELAY_HEADER } from '../../../protocols/records/delay-topic.ts';
 import { recordAttributes } from '../../../protocols/records/schema-attribute.ts';
 import { isRetriableCreation } from '../../../protocols/writes/error-classes.ts';
@@ -56,6 +62,11 @@ export function checkTarget(hub: Hub, record: DelayedRecord): Accepted | DelayRe
   if (topic === undefined) return checkCreation(hub, record) ?? accepted;
   if ((record.partition ?? 0) < topic.partitions.length) return accepted;
   return invalid(`Topic "${name}" has no partition ${record.partition}.`);
+}
+
+/** The MQTT topic that the message gets if it is appended now. */
+export function mqttTopicOf(hub: Hub, message: DelayedMessage): string {
+  return message.protocol === 'mqtt' ? message.topic : mappingOf(hub).topicOfUnstored(message.topic, message);
 }
 
 /** @param spread selects the partition of a record that has neither a key nor a partition */

@@ -99,12 +99,14 @@ export class ExtractBuilder {
     const extract = { segmentKey, start, end };
     const { memory } = this.#hub;
     const { routing } = this.#hub.mapping;
+    const erasures = this.#hub.erasures.versionOf(log.topicId);
+    const isCurrent = () => this.#hub.erasures.versionOf(log.topicId) === erasures;
     const common = {
       routing,
       kafkaTopic: log.topic,
       partition,
       extract,
-      isCompacted: this.#store.isCompacted(log),
+      isCompacted: this.#store.isCompacted(log) || erasures !== undefined,
       contentBytes: memory.scale(EXTRACT_CONTENT_BYTES),
     };
     if (memory.pressure.isTight || !(await this.#store.makeRoom())) return 'no-room';
@@ -123,7 +125,7 @@ export class ExtractBuilder {
       offset = Math.min(nextOffset, end);
       if (reply === 'open') continue;
       if (reply === 'has-gaps' || reply === undefined) return 'unsuitable';
-      return (await this.#store.add(log, { ...partition, ...extract, end: offset }, reply))
+      return (await this.#store.add(log, { ...partition, ...extract, end: offset }, reply, isCurrent))
         ? 'done'
         : 'no-room';
     }

@@ -42,7 +42,7 @@ export class ExtractStore {
   readonly #partitions = new Map<Partition, PartitionExtracts>();
   /** Orders the deletion of a file before the write that replaces it. */
   readonly #fileOperations = new Semaphore(1);
-  readonly #unsubscribe: (() => void) | undefined;
+  readonly #subscriptions: readonly ((() => void) | undefined)[];
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -50,7 +50,10 @@ export class ExtractStore {
     this.bytesMax = bytesMax;
     this.#hub = hub;
     this.#directory = join(hub.settings.dataDirectory, EXTRACT_DIRECTORY);
-    this.#unsubscribe = hub.cacheSpace?.onScarce(() => this.#clear());
+    this.#subscriptions = [
+      hub.cacheSpace?.onScarce(() => this.#clear()),
+      hub.erasures.onErased(({ topicIds }) => this.#deleteTopics(topicIds)),
+    ];
     this.loaded = this.#load().catch((error: NodeJS.ErrnoException) => {
       if (error.code !== 'ENOENT') this.report(error);
     });
@@ -71,6 +74,9 @@ export class ExtractStore {
    */
   validate(log: Partition, segments: readonly SegmentView[]): Map<string, SegmentView> {
     const hash = createHash('sha256').update(`${FORMAT_VERSION} ${mappingOf(this.#hub).routing}`);
+    // The segments are the leader's, and this node may have read its own replica before an erasure reached that.
+    const erasures = this.#hub.erasures.versionOf(log.topicId);
+    if (erasures !== undefined) hash.update(` ${erasures} `);
     const closed = new Map<string, SegmentView>();
     // The segments are the leader's, but each replica is compacted at its own time.
     for (const segment of this.isCompacted(log) && !log.isLeader ? [] : segments) {
@@ -90,8 +96,8 @@ export class ExtractStore {
   }
 
   /** Returns false if there is no room. The file need not be durable, because readers verify it. Calls must not overlap. */
-  async add(log: Partition, id: ExtractId, content: Uint8Array): Promise<boolean> {
-    if (!(await this.makeRoom(content.length)) || this.#isClosed) return false;
+  async add(log: Partition, id: ExtractId, content: Uint8Array, isCurrent = () => true): Promise<boolean> {
+    if (!(await this.makeRoom(content.length)) || this.#isClosed || !isCurrent()) return false;
     const path = join(this.#directory, extractName(id));
     try {
       await this.#fileOperations.run(async () => {
@@ -129,7 +135,7 @@ export class ExtractStore {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();
-    this.#unsubscribe?.();
+    for (const unsubscribe of this.#subscriptions) unsubscribe?.();
     await this.loaded;
     await this.#fileOperations.run(async () => {});
     for (const { stopListening } of this.#partitions.values()) stopListening();
@@ -196,6 +202,13 @@ export class ExtractStore {
 
   #all(): Extract[] {
     return [...this.#partitions.values()].flatMap(({ extracts }) => extracts);
+  }
+
+  async #deleteTopics(topicIds: readonly string[]): Promise<void> {
+    await this.loaded;
+    await this.#fileOperations.run(async () => {});
+    for (const extract of this.#all()) if (topicIds.includes(extract.topicId)) this.delete(extract);
+    await this.#fileOperations.run(async () => {});
   }
 
   #clear(): void {

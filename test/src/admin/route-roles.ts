@@ -16,6 +16,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
     deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession cancelMqttDeviceMessages clearRetainedMessages testSink resetMqttBridge resetSink releaseSink deleteSink cancelDelayedMessage`,
   admin: `createBackup createRestorePoint acceptClock checkConfig reloadConfig listUsers createUser getUser alterUser deleteUser listTokens createToken
     deleteToken listAccessRules addAccessRules deleteAccessRule testAccess listQuotas setQuota deleteQuota
-    listDeviceLogins getDeviceLoginSettings addDevices checkDevicePasswords changeDevicePasswords markDevices removeDevices unblockDevices readmitDevices assignDevices confirmDeviceAssignments
+    listDeviceLogins getDeviceLoginSettings addDevices checkDevicePasswords changeDevicePasswords markDevices removeDevices unblockDevices readmitDevices
+    eraseDevices listDeviceErasures assignDevices confirmDeviceAssignments
     drainNode undrainNode removeNode upgradeCluster movePartitions moveToVolume rebalancePartitions electPreferredLeaders recoverPartition`,
 };

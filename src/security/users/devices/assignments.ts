@@ -1,7 +1,9 @@
 // The customer of each device. An entry is written only together with its device's user, which orders the changes.
+
 import * as z from 'zod';
 import type { SecurityError } from '../../../../protocols/port/index.ts';
 import type { Clock } from '../../../../storage/index.ts';
+import { ErasureRecords } from '../../../hub/erasures/records.ts';
 import { type Put, StoredMap } from '../../../hub/stored-map.ts';
 import { LEDGER_PREFIX, nextVersionMs, RESTORED_PREFIX, UNCONFIRMED } from '../../ledger.ts';
 import type { DeviceOwners, SecurityContext } from '../../service.ts';
@@ -21,9 +23,16 @@ type Assignment = z.output<typeof assignmentSchema>;
 export class Assignments implements DeviceOwners {
   readonly #stored: StoredMap<Assignment>;
   readonly #restored: StoredMap<unknown>;
+  readonly #erasures: ErasureRecords;
   readonly #clock: Clock;
 
-  private constructor(stored: StoredMap<Assignment>, restored: StoredMap<unknown>, clock: Clock) {
+  private constructor(
+    stored: StoredMap<Assignment>,
+    restored: StoredMap<unknown>,
+    erasures: ErasureRecords,
+    clock: Clock,
+  ) {
+    this.#erasures = erasures;
     this.#stored = stored;
     this.#restored = restored;
     this.#clock = clock;
@@ -38,7 +47,7 @@ export class Assignments implements DeviceOwners {
       stored.close();
       throw error;
     });
-    return new Assignments(stored, restored, clock);
+    return new Assignments(stored, restored, await ErasureRecords.open(metaStore), clock);
   }
 
   get entries(): ReadonlyMap<string, Assignment> {
@@ -49,13 +58,17 @@ export class Assignments implements DeviceOwners {
     return !this.#restored.entries.has(UNCONFIRMED);
   }
 
+  /** A pending erasure hides a device, because its records stay readable until their segments are rewritten. */
   ownerOf(device: string): string | undefined {
-    return this.isConfirmed ? this.entries.get(device)?.customer : undefined;
+    return this.isConfirmed && !this.#erasures.pending.has(device)
+      ? this.entries.get(device)?.customer
+      : undefined;
   }
 
   onChange(listener: () => void): void {
     this.#stored.onChange(listener);
     this.#restored.onChange(listener);
+    this.#erasures.onChange(listener);
   }
 
   /** The write for a transaction that also writes the device's user. */
@@ -80,6 +93,7 @@ export class Assignments implements DeviceOwners {
   close(): void {
     this.#stored.close();
     this.#restored.close();
+    this.#erasures.close();
   }
 
   #next(device: string, state: Omit<Assignment, 'atMs'>): Assignment {

@@ -93,6 +93,14 @@ export const securityArea: Area = {
       ],
     },
     [`POST ${LOGINS}:confirm-assignments`]: { valid: [`${LOGINS}:confirm-assignments`], invalid: [] },
+    [`POST ${LOGINS}:erase`]: {
+      valid: [{ path: `${LOGINS}:erase`, body: { devices: [{ name: 'pump' }], confirm: true } }],
+      invalid: [{ ...rejected(`${LOGINS}:erase`, 404, 'not_found'), body: { devices: [{ name: 'typo' }] } }],
+    },
+    'GET /api/v1/device-erasures': {
+      valid: ['/api/v1/device-erasures', '/api/v1/device-erasures?state=pending'],
+      invalid: invalidPaging('/api/v1/device-erasures'),
+    },
     ...deviceBatch('remove'),
     ...deviceBatch('unblock'),
     'GET /api/v1/access/rules': { valid: [RULES], invalid: invalidPaging(RULES) },

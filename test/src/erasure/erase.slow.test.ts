@@ -1,0 +1,149 @@
+import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import { inspect } from '../../helpers/inspect.ts';
+import { eventually } from '../../helpers/wait.ts';
+import { type Fleet, MODES, rule, startFleet } from '../customers/fixture.ts';
+import {
+  filesWithSecrets,
+  kafkaOf,
+  recordsOf,
+  seriesCount,
+  TOML,
+  withoutSecrets,
+  writeHistory,
+} from './fixture.ts';
+
+const topicsOf = async (fleet: Fleet, path: string): Promise<string[]> =>
+  (await fleet.api(path)).body.items.map(({ topic }) => topic).sort();
+
+/** The committed values of `readings`, up to a last one that follows the gaps. */
+async function consumeReadings(fleet: Fleet): Promise<string[]> {
+  const kafka = kafkaOf(fleet.nodes[0]);
+  const { partitions } = fleet.nodes[0].broker.hub.topics.get('readings')!;
+  for (const { partition } of partitions)
+    await fleet.api('topics/readings/records', { partition, value: 'end' });
+  const consumer = kafka.consumer({ groupId: 'gaps', maxBytesPerPartition: 2000, maxWaitTimeInMs: 50 });
+  const values: string[] = [];
+  await consumer.subscribe({ topic: 'readings', fromBeginning: true });
+  await consumer.run({ eachMessage: async ({ message }) => void values.push(String(message.value)) });
+  await eventually(() => expect(values.filter((value) => value === 'end')).toHaveLength(partitions.length), {
+    timeoutMs: 40_000,
+  }).finally(() => consumer.disconnect());
+  return values.filter((value) => value !== 'end');
+}
+
+describe.each(MODES)('%s', { timeout: 120_000 }, (mode) => {
+  test('erases every kind of message of one device, and keeps all other records as they are', async () => {
+    const fleet = await startFleet(mode, { toml: TOML });
+    await writeHistory(fleet);
+    const directory = fleet.cluster?.directory ?? fleet.directory;
+    const before = await recordsOf(fleet.nodes[0]);
+    for (const node of fleet.nodes) expect(await seriesCount(node, 'a-1')).toBe(300);
+    expect(await topicsOf(fleet, 'mqtt/last-values?filter=status/%23')).toEqual([
+      'status/a-1',
+      'status/a-10',
+    ]);
+    expect(await filesWithSecrets(directory)).not.toEqual([]);
+
+    for (const name of ['+', '#', '@all', 'a-', 'a-1/s1', 'a-1 a-2'])
+      expect(await fleet.polylog(`devices erase ${name} --yes`), name).not.toMatchObject({ exitCode: 0 });
+    for (const [name, status] of [
+      ['+', 400],
+      ['@all', 400],
+      ['a-2', 404],
+    ]) {
+      const body = { devices: [{ name: 'a-1' }, { name }], confirm: true };
+      expect(await fleet.api('device-logins:erase', body)).toMatchObject({ status });
+    }
+    const person = await fleet.person('acme');
+    const request = { devices: [{ name: 'a-1' }], confirm: true };
+    expect(await person.api('device-logins:erase', request)).toMatchObject({ status: 403 });
+    expect((await fleet.polylog('devices erase a-1')).out).toMatch(
+      /readings\/a-1\/#.*receipts\/a-1.* rejects\n.*Does not reach.*bridged.*Nothing was erased/s,
+    );
+    expect((await fleet.api('device-erasures')).body.items).toEqual([]);
+    expect(await recordsOf(fleet.nodes[0])).toEqual(before);
+
+    expect(await fleet.polylog('devices erase a-1 --yes')).toMatchObject({
+      exitCode: 0,
+      out: expect.stringContaining('Devices erased: 1.'),
+    });
+    expect(await filesWithSecrets(directory)).toEqual([]);
+    for (const node of fleet.nodes) {
+      expect(await recordsOf(node)).toEqual(withoutSecrets(before));
+      expect([await seriesCount(node, 'a-1'), await seriesCount(node, 'a-10')]).toEqual([0, 300]);
+    }
+    expect(await topicsOf(fleet, 'mqtt/retained?filter=%23')).toEqual(['commands/a-10/limit', 'status/a-10']);
+    expect(await topicsOf(fleet, 'delayed/messages')).toEqual(['commands/a-10/horn']);
+    expect(await topicsOf(fleet, 'mqtt/last-values?filter=%2B/a-1/%23')).toEqual([]);
+    expect(await topicsOf(fleet, 'mqtt/last-values?filter=status/%23')).toEqual(['status/a-10']);
+    const values = await consumeReadings(fleet);
+    expect(values.filter((value) => !value.startsWith('{'))).toEqual(['keyless commit', 'commit', 'commit']);
+    expect(values).toHaveLength(303);
+    expect((await fleet.polylog('devices erasures')).out).toMatch(/a-1 +done/);
+
+    if (mode !== 'one node') return;
+    await fleet.stop();
+    expect(await filesWithSecrets(directory)).toEqual([]);
+    expect(await inspect(join(directory, 'data'))).toMatchObject({ exitCode: 0, errors: [], warnings: [] });
+  });
+
+  test('a move with --erase shows the new customer only later messages', async () => {
+    const fleet = await startFleet(mode);
+    const [acme, borg] = [await fleet.person('acme'), await fleet.person('borg')];
+    const [ann, bob] = [await acme.connect(), await borg.connect()];
+    for (const person of [ann, bob]) await person.subscribeAsync(['readings/#', 'status/#'], { qos: 1 });
+    const first = await fleet.device('a-1');
+    await first.publishAsync('status/a-1', 'old', { qos: 1, retain: true });
+    await ann.receives('status/a-1 old');
+    await first.endAsync();
+    await ann.publishAsync('commands/a-1/door', 'old', { qos: 1 });
+    await ann.publishAsync('commands/a-1/limit', 'old', { qos: 1, retain: true });
+    await ann.publishAsync('$delayed/3600/commands/a-1/horn', 'old', { qos: 1 });
+
+    // An open transaction holds the erasure up.
+    const producer = kafkaOf(fleet.nodes[0]).producer({ transactionalId: 'open', maxInFlightRequests: 1 });
+    await producer.connect();
+    const transaction = await producer.transaction();
+    await transaction.send({ topic: 'readings', messages: [{ key: 'readings/a-1', value: 'old' }] });
+    const assigning = fleet.polylog('devices assign a-1 --customer borg --erase');
+    await eventually(async () => expect((await fleet.customers())['a-1']).toBe('borg'));
+    const truck = await fleet.device('a-1');
+    await truck.subscribeAsync('commands/a-1/#', { qos: 1 });
+    await truck.publishAsync('status/a-1/pending', 'later', { qos: 1, retain: true });
+    for (const person of [acme, borg])
+      expect((await person.api('mqtt/last-values?filter=status/%23')).body.items ?? []).toEqual([]);
+    await eventually(async () =>
+      expect((await fleet.polylog('status')).out).toMatch(
+        /erasure of 1 device waits: readings-\d has an open transaction/,
+      ),
+    );
+    await transaction.commit();
+    await producer.disconnect();
+    expect(await assigning).toMatchObject({ exitCode: 0 });
+
+    await truck.publishAsync('readings/a-1', 'new', { qos: 1 });
+    await bob.receives('readings/a-1 new');
+    await bob.subscribeAsync('status/a-1/#', { qos: 1 });
+    await bob.receives('status/a-1/pending later');
+    await bob.publishAsync('commands/a-1/door', 'new', { qos: 1 });
+    await truck.receives('commands/a-1/door new');
+    expect(truck.received).toEqual(['commands/a-1/door new']);
+    expect(bob.received.join()).not.toContain('old');
+    expect(ann.received).toEqual(['status/a-1 old']);
+    expect((await recordsOf(fleet.nodes[0])).filter((record) => record.endsWith(' old'))).toEqual([]);
+    expect(await topicsOf(fleet, 'delayed/messages')).toEqual([]);
+  });
+});
+
+test('--erase refuses a device whose customer would still see messages outside its own topics', async () => {
+  const fleet = await startFleet('one node', { toml: rule('*', 'read', 'photos/{device}') });
+  const admin = await fleet.device('admin');
+  for (const topic of ['photos/a-1', 'readings/a-1']) await admin.publishAsync(topic, 'old', { qos: 1 });
+  expect(await fleet.polylog('devices assign a-1 --customer borg --erase')).toMatchObject({
+    exitCode: 1,
+    err: expect.stringContaining('no erasure reaches'),
+  });
+  expect((await fleet.customers())['a-1']).toBe('acme');
+  expect(await recordsOf(fleet.nodes[0])).toHaveLength(1);
+});
