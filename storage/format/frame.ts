@@ -105,7 +105,10 @@ export function isWholeBatch(view: DataView, at: number, end: number): boolean {
   );
 }
 
-/** CRC-32C of the batch, excluding the checksum field. */
+/**
+ * CRC-32C of the batch, excluding the checksum field. It covers the offset, lengths and version, which determine how the
+ * rest is read. Kafka excludes the base offset so that it can rewrite a client's batch; Polylog encodes every batch itself.
+ */
 export function batchChecksum(bytes: Buffer, view: DataView, at: number, byteLength: number): number {
   const prefixCrc = crc32c(bytes, view, at, at + BATCH_CHECKSUM_AT, 0);
   return crc32c(bytes, view, at + BATCH_ATTRIBUTES_AT, at + byteLength, prefixCrc);
