@@ -1,4 +1,5 @@
 // Shared subscriptions on a single node, where a group sends directly to its members' sessions.
+// A crash can repeat even QoS 2 messages, because a group and its sessions are stored in different partitions.
 import type { Owner } from '../../access/owners.ts';
 import type { AppendRejected, Principal } from '../../port/index.ts';
 import type { MessageView } from '../records/message-view.ts';

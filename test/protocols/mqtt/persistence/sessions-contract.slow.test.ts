@@ -1,4 +1,4 @@
-// One suite for both implementations of `Sessions`. MODES pins the differences that protocols/mqtt/README.md lists.
+// One suite for both implementations of `Sessions`. MODES pins their differences.
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
 import { TimerHeap } from '../../../../protocols/mqtt/persistence/timer-heap.ts';
