@@ -18,6 +18,7 @@ import type {
   Timer,
 } from '../port/index.ts';
 import { AddedDevices } from './added/added-devices.ts';
+import { clearStatus } from './added/clear-status.ts';
 import { createMqttAdmin } from './admin/mqtt-admin.ts';
 import { Bridges } from './bridge/bridges.ts';
 import type { Client, Context } from './client.ts';
@@ -171,7 +172,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   /** Creates the admin interface and starts the bridges. */
   #openLocalClients(context: Context): Promise<void> {
     const serve = (principal: Principal, stream: Duplex) => this.#serveLocally(context, principal, stream);
-    this.#added = new AddedDevices(context);
+    this.#added = new AddedDevices(context, (name) => clearStatus(context, name));
     const admin = createMqttAdmin(context, this.#added, (principal, filter, from) =>
       subscribeLocally((stream) => serve(principal, stream), filter, from),
     );

@@ -6,7 +6,7 @@ import { delay } from '../../../storage/base/timeout.ts';
 import type { Context } from '../client.ts';
 import { findQueueStart, type QueueStart } from '../commands/prepared-session.ts';
 import { MqttError } from '../errors.ts';
-import { nextStep, runNextStep } from './device-changes.ts';
+import { type ClearStatus, nextStep, runNextStep } from './device-changes.ts';
 
 /** The writes of a round share their flushes. */
 const ROUND_SIZE = 256;
@@ -27,6 +27,7 @@ interface Failure {
 
 export class AddedDevices {
   readonly #context: Context;
+  readonly #clearStatus: ClearStatus;
   /** These two have at most one entry per device. */
   readonly #due = new Set<string>();
   readonly #failed = new Map<string, Failure>();
@@ -36,9 +37,10 @@ export class AddedDevices {
   #isRunning = false;
   #isClosed = false;
 
-  constructor(context: Context) {
+  constructor(context: Context, clearStatus: ClearStatus) {
     const { hub, sessions } = context;
     this.#context = context;
+    this.#clearStatus = clearStatus;
     this.#retry = new RetryTimer(hub.clock, RETRY);
     if (!hub.access.enforced) return;
     this.#stopListening.push(
@@ -193,7 +195,7 @@ export class AddedDevices {
     const findStart = () => (start ??= findQueueStart(hub, names));
     const apply = async (name: string): Promise<void> => {
       if (!isCurrent) throw new Error('The metadata store is unreachable');
-      await runNextStep(this.#context, name, findStart);
+      await runNextStep(this.#context, name, findStart, this.#clearStatus);
       if (this.#failed.delete(name)) this.#retry.reset();
       if (this.#hasWork(name)) this.#due.add(name);
     };

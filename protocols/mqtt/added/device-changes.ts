@@ -4,10 +4,12 @@ import type { Context } from '../client.ts';
 import { preparedSession, type QueueStart } from '../commands/prepared-session.ts';
 import type { SessionChanges, SessionStore } from '../persistence/session-store.ts';
 import { withGeneration } from '../security/session-owner.ts';
-import { clearStatus } from './clear-status.ts';
 
 /** `forget` deletes the record of a name that is no longer a device. */
 type Step = 'add' | 'remove' | 'forget';
+
+/** Clears the retained status of a removed device. Rejects if a retry may succeed. */
+export type ClearStatus = (name: string) => Promise<void>;
 
 export function nextStep({ hub: { users } }: Context, store: SessionStore, name: string): Step | undefined {
   const applied = store.applied.get(name);
@@ -23,6 +25,7 @@ export async function runNextStep(
   context: Context,
   name: string,
   findStart: () => Promise<QueueStart>,
+  clearStatus: ClearStatus,
 ): Promise<void> {
   const store = context.sessions.storeOf(name);
   if (store === undefined) throw new Error('Session state is unavailable');
@@ -30,7 +33,7 @@ export async function runNextStep(
   if (step === undefined) return;
   if (step === 'forget') return write(store, name, { applied: null });
   if (step === 'add') return add(context, store, name, await findStart());
-  return remove(context, store, name);
+  return remove(context, store, name, clearStatus);
 }
 
 function add(context: Context, store: SessionStore, name: string, start: QueueStart): Promise<void> {
@@ -61,7 +64,12 @@ function add(context: Context, store: SessionStore, name: string, start: QueueSt
 }
 
 /** The deletion of the user ends its connection and its session. The status must follow their last publish. */
-async function remove(context: Context, store: SessionStore, name: string): Promise<void> {
+async function remove(
+  context: Context,
+  store: SessionStore,
+  name: string,
+  clearStatus: ClearStatus,
+): Promise<void> {
   const { hub, sessions, devices } = context;
   await sessions.settled(name);
   const record = devices.history.records.get(name);
@@ -70,7 +78,7 @@ async function remove(context: Context, store: SessionStore, name: string): Prom
   if (!isReplaced) {
     if (isConnected || isDeleted(hub.users, store.index.get(name)?.owner))
       throw new Error('The connection or session of a removed device has not ended yet');
-    await clearStatus(context, name);
+    await clearStatus(name);
     devices.history.removeOffline(name);
   }
   await write(store, name, { applied: 'removed' });

@@ -10,7 +10,6 @@ import { isBridgeSession } from '../../mapping/bridge-names.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
 import type { Hub, Principal } from '../../port/index.ts';
-import type { Devices } from '../devices/devices.ts';
 import type { MqttOptions } from '../options.ts';
 import type { DropReason } from '../outcomes/outcome.ts';
 import type { Outcomes, Recipient } from '../outcomes/outcomes.ts';
@@ -72,7 +71,12 @@ interface EndedSessionsOptions {
   readonly hub: Hub;
   readonly queues: Queues;
   readonly outcomes: Outcomes;
-  readonly devices: Devices;
+  /** Counts the dropped messages in the history of a device; see devices/devices.ts. */
+  readonly devices: {
+    noteDropped(clientId: string, count: number): void;
+    noteDroppedAtConnect(clientId: string, count: number): void;
+    reportDropped(clientId: string, count: number): void;
+  };
   readonly forecasts: {
     of(clientId: string, stored: SessionContents): Promise<Forecast | undefined>;
     isRetainedCommand(item: QueuedMessage): boolean;
