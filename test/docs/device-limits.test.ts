@@ -41,7 +41,8 @@ const TESTS = {
 };
 
 it('each documented limit has a test', () => {
-  const [, table] = readFileSync(join(ROOT, 'docs/reference/limits.md'), 'utf8').split('\n\n| Limit ');
+  const page = readFileSync(join(ROOT, 'docs/reference/limits.md'), 'utf8');
+  const [, table] = page.split('## Limits that affect a device')[1].split('\n\n| Limit ');
   const rows = table.split('\n\n')[0].split('\n').slice(2);
   const limits = rows.map((row) =>
     row

@@ -86,6 +86,7 @@ const HELP_ONLY_PAGES = [
   'docs/operations/access-control.md',
   'docs/operations/backup.md',
   'docs/guides/bridges.md',
+  'docs/operations/customers.md',
   'docs/operations/deployment.md',
   'docs/operations/production.md',
   'docs/operations/upgrading.md',
