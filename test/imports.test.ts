@@ -21,7 +21,7 @@ const LAYERS = {
     'dashboard testing aedes cli embedded admin series lifecycle erasure cluster import backup security hub topic-index metrics logging config features',
   'src/features/': 'delayed sinks queues schemas',
   'src/admin/':
-    'dashboard cluster monitoring openapi node prometheus series schemas delayed sinks devices commands mqtt queues transactions groups tail records decoding topics security auth http',
+    'dashboard cluster monitoring openapi node prometheus series schemas delayed sinks customers devices commands mqtt queues transactions groups tail records decoding topics security auth http',
   'src/cluster/':
     'backup offline operations topics forwarding volume replication controller membership metadata peers etcd',
   'src/cli/': 'demo import backup bench log messages provisioning admin init server credentials terminal',

@@ -1,6 +1,5 @@
 // A customer owns devices. A user belongs to the customer whose name precedes the first slash of the user name.
 
-import { SLASH } from '../mapping/topic-filter.ts';
 import type { Principal } from '../port/index.ts';
 
 /** A whole level of an `mqtt` allow rule, which matches any device of the caller's customer. */
@@ -25,5 +24,5 @@ export function customerOfUser({ name, loginRules }: Principal): string | undefi
 /** Like comparing with {@link customerOfUser}, without allocating. */
 export function belongsTo({ name, loginRules }: Principal, customer: string | undefined): boolean {
   if (customer === undefined || loginRules !== undefined) return false;
-  return name.charCodeAt(customer.length) === SLASH && name.startsWith(customer);
+  return name[customer.length] === '/' && name.startsWith(customer);
 }

@@ -2,8 +2,7 @@
 
 import type { Mappings } from '../../protocols/mapping/mappings.ts';
 import type { Clock, DeviceMarks, Logger, MetricSink, Role } from '../../protocols/port/index.ts';
-import type { FormatFeature } from '../../storage/files/format-features.ts';
-import type { MetaStore } from '../../storage/index.ts';
+import type { FormatFeature, MetaStore } from '../../storage/index.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
 import type { Audit } from './audit.ts';
 
