@@ -33,6 +33,9 @@ it('adds a device, and shows its password once', async () => {
   await ui.fill({ Name: 'pump-7' });
   await ui.click('Add');
   password = (await ui.scope.locator('pre').textContent())!;
+  // A second Enter must not dismiss the password.
+  await ui.page.keyboard.press('Enter');
+  await ui.sees(password);
   await ui.confirm('Show its settings');
   await ui.open('devices');
   await ui.sees('Never connected', ui.row('pump-7'));
@@ -138,6 +141,8 @@ it('requires a choice for a name with leftovers', async () => {
   await ui.click('Add');
   await ui.sees('Choose which device gets this name.');
   await ui.page.getByLabel('This name is for').selectOption('delete');
+  await ui.scope.getByLabel('Name', { exact: true }).press('Enter');
+  expect(JSON.stringify(await site.api('access/rules'))).toContain('@north');
   await ui.click('Add');
   await ui.sees('Copy the password now');
   await ui.confirm('Show its settings');

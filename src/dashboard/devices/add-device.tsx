@@ -61,7 +61,7 @@ function AddForm({ onClose }: { onClose(): void }) {
   }
   if (added === undefined)
     return (
-      <Form submit="Add" onSubmit={add} onCancel={onClose}>
+      <Form submit="Add" kind={choice === 'delete' ? 'danger' : 'primary'} onSubmit={add} onCancel={onClose}>
         <Input label="Name" name="name" required value={name} onChange={rename} />
         {leftovers && (
           <>

@@ -97,7 +97,7 @@ export function Form({ submit, kind = 'primary', inline, onSubmit, onCancel, chi
         {(onCancel || confirmation) && <Button onClick={onCancel ?? handleEdit}>Cancel</Button>}
         {/* A new key drops the focus, so that a second Enter does not press the button in its new role. */}
         <button
-          key={`${isDangerous} ${confirmation?.label}`}
+          key={`${isDangerous} ${confirmation?.label ?? submit}`}
           type={isDangerous ? 'button' : 'submit'}
           class={`button ${isDangerous ? 'danger' : kind}`}
           aria-disabled={isBusy}
