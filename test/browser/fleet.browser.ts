@@ -104,6 +104,15 @@ it('lists the pending password changes with their deadlines', async () => {
 });
 
 it('removes a device only after its name is typed, and lists it as removed', async () => {
+  // Only a rule from before the removal is a leftover.
+  const rule = {
+    user: 'pump-7',
+    effect: 'allow',
+    operations: ['read'],
+    kind: 'mqtt',
+    name: 'commands/@north/#',
+  };
+  await site.api('access/rules', { rules: [rule] });
   await ui.open('devices', { id: 'pump-7' });
   await ui.click('Remove device');
   await ui.sees('the removal cannot be undone');
@@ -126,14 +135,6 @@ it('removes a device only after its name is typed, and lists it as removed', asy
 
 it('requires a choice for a name with leftovers', async () => {
   await site.api('device-logins:unblock', { devices: [{ name: 'pump-7' }] });
-  const rule = {
-    user: 'pump-7',
-    effect: 'allow',
-    operations: ['read'],
-    kind: 'mqtt',
-    name: 'commands/@north/#',
-  };
-  await site.api('access/rules', { rules: [rule] });
   await ui.click('Add device');
   await ui.fill({ Name: 'pump-7' });
   await ui.click('Add');
