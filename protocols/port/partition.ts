@@ -140,6 +140,8 @@ export interface Partition {
   readonly hasKnownEnd: boolean;
   /** Disjoint ranges of offsets that recovery has skipped. A node without a replica knows only {@link restoreGap}. */
   readonly lostRanges?: readonly { readonly offset: number; readonly endOffset: number }[] | undefined;
+  /** The offsets between the last committed record that the latest erasure has left, and the log's end at that time. */
+  readonly erasedTail?: { readonly offset: number; readonly endOffset: number } | undefined;
   /** The offsets that the last restore has left out. It stays known after retention has passed it. */
   readonly restoreGap?: { readonly offset: number; readonly endOffset: number } | undefined;
   readonly logStartOffset: number;

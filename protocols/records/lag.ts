@@ -2,7 +2,11 @@ import type { Partition } from '../port/index.ts';
 
 /** Counts the offsets from `offset` to `endOffset`, without those that were deleted or are recorded as lost. */
 export function lagFrom(partition: Partition, offset: number, endOffset = partition.highWatermark): number {
-  return countOffsets(partition, Math.max(offset, partition.logStartOffset), endOffset);
+  const { logStartOffset, erasedTail } = partition;
+  const start = Math.max(offset, logStartOffset);
+  // Most Kafka clients commit the offset after their last record, so they would never pass an erased tail.
+  const isInTail = erasedTail !== undefined && erasedTail.offset <= start && start < erasedTail.endOffset;
+  return countOffsets(partition, isInTail ? erasedTail.endOffset : start, endOffset);
 }
 
 /** Counts the offsets from `start` to `endOffset`, without those that are recorded as lost or skipped. */

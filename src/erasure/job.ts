@@ -8,7 +8,7 @@ import { CACHED_RANGE_AGE_MAX_MS } from '../cluster/forwarding/limits.ts';
 import type { Selection } from '../hub/erasures/selection.ts';
 import type { LocalHub } from '../hub/hub.ts';
 import type { Nodes } from './nodes.ts';
-import type { LogId } from './participant.ts';
+import type { LogEnd, LogId } from './participant.ts';
 import { RETAINED_TOPIC } from './scope.ts';
 
 export interface JobParts {
@@ -58,7 +58,10 @@ export class Job {
     this.#cleanSinceMs = cleanSinceMs ?? hub.clock.monotonic();
     const settleMs = hub.cluster.multiNode === undefined ? 0 : CACHED_RANGE_AGE_MAX_MS;
     if (cleanSinceMs === undefined || hub.clock.monotonic() - cleanSinceMs < settleMs) return false;
-    if (!this.#hasRaisedVersions) await stored(hub.erasures.raiseVersions(topicIds, 1));
+    if (!this.#hasRaisedVersions) {
+      await this.#storeTails();
+      await stored(hub.erasures.raiseVersions(topicIds, 1));
+    }
     this.#hasRaisedVersions = true;
     await Promise.all(nodes.all.map((nodeId) => nodes.call(nodeId, 'dropCopies', { targets, topicIds })));
     await stored(hub.erasures.setProgress(targets, { doneAtMs: hub.clock.now() }));
@@ -123,7 +126,7 @@ export class Job {
         : [this.#leaderOf(partition)];
     const statuses = await Promise.all(
       Array.from(groupByNode([...this.#ends.keys()], holdersOf), async ([nodeId, held]) => {
-        const logs = held.map((partition) => ({ ...idOf(partition), endOffset: this.#ends.get(partition)! }));
+        const logs = this.#endsOf(held);
         const status = await nodes.call(nodeId, 'rewrite', { jobId: this.#id, targets, logs });
         return { ...status, obstacle: status.obstacle && nodes.describe(nodeId, status.obstacle) };
       }),
@@ -132,6 +135,17 @@ export class Job {
     const obstacle = statuses.find((status) => status.obstacle)?.obstacle;
     if (obstacle !== undefined) throw new Error(obstacle);
     return statuses.every(({ isClean }) => isClean);
+  }
+
+  async #storeTails(): Promise<void> {
+    const { hub, nodes } = this.#parts;
+    const sources = [...this.#ends.keys()].filter(({ topicId }) => this.#topicIds.includes(topicId));
+    for (const [nodeId, led] of groupByNode(sources, (partition) => [this.#leaderOf(partition)]))
+      await stored(hub.erasures.tails.store(await nodes.call(nodeId, 'tails', this.#endsOf(led))));
+  }
+
+  #endsOf(partitions: readonly Partition[]): LogEnd[] {
+    return partitions.map((partition) => ({ ...idOf(partition), endOffset: this.#ends.get(partition)! }));
   }
 
   #leaderOf({ topic, partition }: Partition): number {

@@ -2,7 +2,7 @@
 import type { Cluster } from '../../protocols/port/index.ts';
 import type { Participant } from './participant.ts';
 
-const METHODS = ['cutoff', 'offsets', 'cancelDelayed', 'rewrite', 'dropCopies'] as const;
+const METHODS = ['cutoff', 'offsets', 'cancelDelayed', 'rewrite', 'tails', 'dropCopies'] as const;
 const TIMEOUT_MS = 60_000;
 
 type Method = (typeof METHODS)[number];

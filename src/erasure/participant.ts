@@ -1,16 +1,19 @@
 // One node's part in the erasures: the calls that the coordinator makes. Each is safe to repeat, and rejects with the
 // reason why the erasure has to wait.
 import type { DelayedMessage, DelayedView, Partition } from '../../protocols/port/index.ts';
+import { readRanges } from '../../protocols/records/read-ranges.ts';
 import { sum } from '../../storage/base/sum.ts';
 import { errorCodeOf, type LogErasure, type LogStore, uncheckedSegments } from '../../storage/index.ts';
 import { mqttTopicOf } from '../features/delayed/kafka-target.ts';
 import type { Cutoff } from '../hub/erasures/records.ts';
 import { Selection, type Target } from '../hub/erasures/selection.ts';
+import type { Tail } from '../hub/erasures/tails.ts';
 import type { LocalHub } from '../hub/hub.ts';
 import type { HubPartition } from '../hub/partition.ts';
 import { selectorOf } from './record-selectors.ts';
 
 const DELAYED_PAGE_SIZE = 1000;
+const TAIL_READ_BYTES = 64 * 1024;
 /** The pause after damage, an I/O error or a lack of space, because each attempt reads a segment. */
 const FAILURE_RETRY_MS = 5000;
 
@@ -136,6 +139,14 @@ export class Participant {
     };
   }
 
+  /** Finds the offsets before each end that have no committed record. Requires this node to lead the partitions. */
+  async tails(logs: readonly LogEnd[]): Promise<Tail[]> {
+    const tails: Tail[] = [];
+    for (const log of logs)
+      tails.push({ ...log, offset: await this.#endOfRecords(this.#partitionOf(log), log.endOffset) });
+    return tails;
+  }
+
   /** Removes the copies outside the logs. */
   async dropCopies(request: { targets: readonly Target[]; topicIds: readonly string[] }): Promise<void> {
     await this.#sync();
@@ -166,6 +177,22 @@ export class Participant {
         if (!isBrief) work.retryAtMs = clock.monotonic() + FAILURE_RETRY_MS;
       }
     }
+  }
+
+  /** The offset after the last committed record below `endOffset`. Searches backwards in windows of doubling size. */
+  async #endOfRecords(partition: Partition, endOffset: number): Promise<number> {
+    const cursor = this.#hub.cursor();
+    let end = endOffset;
+    for (let count = 1; end > partition.logStartOffset; count *= 2) {
+      const start = Math.max(end - count, partition.logStartOffset);
+      let found: number | undefined;
+      for await (const range of readRanges(partition, start, end, TAIL_READ_BYTES))
+        for (cursor.reset(range); cursor.nextBatch(); )
+          while (cursor.nextRecord()) if (cursor.offset < endOffset) found = cursor.offset + 1;
+      if (found !== undefined) return found;
+      end = start;
+    }
+    return end;
   }
 
   async #sync(): Promise<void> {

@@ -73,6 +73,7 @@ export class HubPartition implements Partition {
   /** In the order of their stamps. A change of role ends them. */
   reservations: readonly StampReservation[] = NO_RESERVATIONS;
   expeditedEnd = 0;
+  erasedTail: Partition['erasedTail'] = undefined;
   readonly #clock: Clock;
   readonly #isInternal: boolean;
   readonly #restoreGap: Partition['restoreGap'];

@@ -13,6 +13,7 @@ import { connectCases } from './connect.ts';
 import { connectSource } from './connect-source.ts';
 import { authorization } from './differential/authorization.ts';
 import { differential } from './differential/differential.ts';
+import { erasureCase } from './erasure.ts';
 import { goClients } from './go-clients.ts';
 import { groupCases } from './groups.ts';
 import { imageCases } from './image.ts';
@@ -96,6 +97,7 @@ const cases: readonly InteropCase[] = [
   reusedSequenceCase,
   lostTailCase,
   restoreCase,
+  erasureCase,
   kafkaImport,
   oldKafkaImport,
   ...restarts,

@@ -5,8 +5,12 @@ import type { MetaStore } from '../../../storage/index.ts';
 import { StoredMap } from '../stored-map.ts';
 import { type Cutoff, ERASED_TOPIC_PREFIX, ErasureRecords, type ErasureRequest } from './records.ts';
 import { Selection, type Target } from './selection.ts';
+import { ErasedTails, type TailedTopics } from './tails.ts';
 
-type Host = Pick<Hub, 'arrivals' | 'clock' | 'cluster' | 'settings' | 'topics'>;
+type Host = { readonly topics: TailedTopics } & Pick<
+  Hub,
+  'arrivals' | 'clock' | 'cluster' | 'settings' | 'topics'
+>;
 type Outcome = Promise<SecurityError | undefined>;
 
 export class StoredErasures implements Erasures {
@@ -14,6 +18,7 @@ export class StoredErasures implements Erasures {
   readonly #listeners = new Set<(messages: ErasedMessages) => Promise<void>>();
   // Set by `open`.
   records!: ErasureRecords;
+  tails!: ErasedTails;
   #topics: StoredMap<number> | undefined;
   #pendingSelection: Selection | undefined;
 
@@ -26,6 +31,7 @@ export class StoredErasures implements Erasures {
     const { arrivals, cluster } = this.#hub;
     const records = await ErasureRecords.open(metaStore);
     this.records = records;
+    this.tails = await ErasedTails.open(metaStore, this.#hub.topics);
     const entriesMax = Number.POSITIVE_INFINITY;
     this.#topics = await StoredMap.open({
       metaStore,
@@ -140,6 +146,7 @@ export class StoredErasures implements Erasures {
 
   close(): void {
     this.records?.close();
+    this.tails?.close();
     this.#topics?.close();
   }
 

@@ -4,6 +4,7 @@
 //   security/ledger/erasure/NAME   {"atMs": …, "templates": ["readings/{user}/#", …], "cutoff": {"stamp": …, "timeMs": …}}
 //   erasure/device/NAME            {"stamp": …, "receiptStamp": …, "doneAtMs": …}; counts only for the cutoff with that stamp
 //   erasure/topic/TOPIC_ID         the number of erasures that have finished in the topic; 0 while its first one runs
+//   erasure/tail/TOPIC_ID.INDEX    {"offset": …, "endOffset": …}; the partition's `erasedTail`
 
 import * as z from 'zod';
 import type { MetaStore } from '../../../storage/index.ts';
