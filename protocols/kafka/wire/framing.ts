@@ -2,7 +2,8 @@
 // provides backpressure.
 //
 // A frame within one chunk is returned as a view. Other frames are reassembled in a buffer that grows with the bytes
-// received, so a large length prefix alone cannot cause a large allocation. So are the frames of a lent chunk.
+// received, so a large length prefix alone cannot cause a large allocation. So are the frames of a lent chunk, and those
+// of the backlog: the input that waits in a pooled buffer while the caller takes no frames.
 import type { BufferPool } from '../../../storage/base/buffer-pool.ts';
 
 export type FramingError = 'negative-length' | 'too-large';
@@ -24,6 +25,8 @@ export class FrameReader {
   #chunk: Buffer = EMPTY;
   #position = 0;
   #isChunkLent = false;
+  /** The pool's buffer that #chunk is a prefix of, if any. */
+  #backlog: Buffer | undefined;
   /** Holds a length prefix that spans chunks. */
   readonly #prefixBuffer = Buffer.alloc(LENGTH_BYTES);
   #prefixBytesRead = 0;
@@ -57,7 +60,7 @@ export class FrameReader {
 
   /** Memory allocated for `heldBytes`. */
   get capacityBytes(): number {
-    return this.#chunk.length - this.#position + this.#reassemblyBuffer.length;
+    return (this.#backlog?.length ?? this.#chunk.length - this.#position) + this.#reassemblyBuffer.length;
   }
 
   /** Hands over the pool's buffer that holds the last frame, if any. The caller may release it after the frame's last use. */
@@ -77,18 +80,16 @@ export class FrameReader {
   returnLent(): void {
     if (!this.#isChunkLent) return;
     this.#isChunkLent = false;
-    this.#chunk =
-      this.#position < this.#chunk.length ? Buffer.from(this.#chunk.subarray(this.#position)) : EMPTY;
-    this.#position = 0;
+    if (this.#position < this.#chunk.length) this.#copyUnread(EMPTY);
+    else this.#setChunk(EMPTY);
   }
 
   push(chunk: Buffer): void {
-    // Concatenation is rare, because a blocked connection pauses its socket.
-    this.#chunk =
-      this.#position < this.#chunk.length
-        ? Buffer.concat([this.#chunk.subarray(this.#position), chunk])
-        : chunk;
-    this.#position = 0;
+    const backlog = this.#backlog;
+    const end = this.#chunk.length;
+    if (this.#position === end) this.#setChunk(chunk);
+    else if (backlog === undefined || end + chunk.length > backlog.length) this.#copyUnread(chunk);
+    else this.#chunk = backlog.subarray(0, end + chunk.copy(backlog, end));
   }
 
   /**
@@ -99,22 +100,40 @@ export class FrameReader {
     if (this.#error !== undefined) return undefined;
     if (this.#frameLength < 0 && !this.#readLength(Math.min(bytesMax, this.#frameBytesMax))) return undefined;
     const availableBytes = this.#chunk.length - this.#position;
-    const isPooled = this.#isChunkLent && this.#poolFor(this.#frameLength) !== undefined;
+    const isChunkReused = this.#isChunkLent || this.#backlog !== undefined;
+    const isPooled = isChunkReused && this.#poolFor(this.#frameLength) !== undefined;
     if (this.#reassembledBytes === 0 && availableBytes >= this.#frameLength && !isPooled) {
-      const frame = this.#chunk.subarray(this.#position, this.#position + this.#frameLength);
+      const view = this.#chunk.subarray(this.#position, this.#position + this.#frameLength);
+      const frame = isChunkReused ? Buffer.from(view) : view;
       this.#position += this.#frameLength;
       this.#frameLength = -1;
       this.#dropConsumedChunk();
-      return this.#isChunkLent ? Buffer.from(frame) : frame;
+      return frame;
     }
     return this.#reassemble(Math.min(availableBytes, this.#frameLength - this.#reassembledBytes));
   }
 
   /** An idle connection must not keep its last chunk alive. */
   #dropConsumedChunk(): void {
-    if (this.#position < this.#chunk.length) return;
-    this.#chunk = EMPTY;
+    if (this.#position === this.#chunk.length) this.#setChunk(EMPTY);
+  }
+
+  #setChunk(chunk: Buffer, backlog?: Buffer): void {
+    if (this.#backlog !== undefined) this.#pool?.release(this.#backlog);
+    this.#backlog = backlog;
+    this.#chunk = chunk;
     this.#position = 0;
+  }
+
+  /** Moves the unread input, followed by `more`, to a buffer of its own. */
+  #copyUnread(more: Buffer): void {
+    const unreadBytes = this.#chunk.length - this.#position;
+    const bytes = unreadBytes + more.length;
+    const backlog = this.#poolFor(bytes)?.take(bytes);
+    const chunk = backlog?.subarray(0, bytes) ?? Buffer.allocUnsafe(bytes);
+    this.#chunk.copy(chunk, 0, this.#position);
+    more.copy(chunk, unreadBytes);
+    this.#setChunk(chunk, backlog);
   }
 
   /** @returns true once the length of the next frame is known and accepted. */

@@ -4,7 +4,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { fc, test as property } from '@fast-check/vitest';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { FrameReader } from '../../../../protocols/kafka/wire/framing.ts';
 import { BufferPool } from '../../../../storage/base/buffer-pool.ts';
 
@@ -142,6 +142,32 @@ describe('with a pool', () => {
       expect(frames.map((frame, index) => frame.equals(bodies[index]))).toEqual(bodies.map(() => true));
     },
   );
+
+  test('input that waits behind a blocked request reuses its buffers, and gives them back', () => {
+    const pool = new BufferPool(4 * FRAME_BYTES_MAX);
+    const reader = new FrameReader(FRAME_BYTES_MAX, pool);
+    const body = Buffer.alloc(60_000, 'body');
+    const chunk = framed(body);
+    const blockAndDrain = () => {
+      for (let count = 0; count < 5; count++) {
+        reader.pushLent(chunk);
+        reader.returnLent();
+      }
+      expect([reader.heldBytes, reader.capacityBytes]).toEqual([5 * chunk.length, 512 * 1024]);
+      for (let count = 0; count < 5; count++) {
+        expect(reader.next()?.equals(body)).toBe(true);
+        pool.release(reader.takePooledBuffer()!);
+      }
+      expect(reader.capacityBytes).toBe(0);
+    };
+    blockAndDrain();
+    const allocators = ['concat', 'allocUnsafe', 'allocUnsafeSlow'] as const;
+    const spies = allocators.map((name) => vi.spyOn(Buffer, name));
+    blockAndDrain();
+    const counts = spies.map(({ mock }) => mock.calls.length);
+    vi.restoreAllMocks();
+    expect(counts).toEqual([0, 0, 0]);
+  });
 
   test('a large frame takes a free buffer of its whole size, but not for its length prefix alone', () => {
     const pool = new BufferPool(4 * FRAME_BYTES_MAX);
