@@ -120,6 +120,8 @@ export const READ_POSITIONS_MAX = 16;
 
 /** Minimum file read if the index does not give the size. It covers a default index interval of small batches. */
 export const READ_BYTES_MIN = 8 * 1024;
+/** The same for a search. Copying these bytes costs less than a second read to complete the batch. */
+export const ISOLATED_READ_BYTES_MIN = 64 * 1024;
 
 /** Concurrent file reads for all readers of all logs, and the total of the bytes that they request. */
 export const FILE_READS_MAX = 16;

@@ -40,6 +40,7 @@ interface PartitionView extends DamageListener, TransactionalLog {
   probeDevice(): Promise<boolean>;
   flush(): Promise<unknown>;
   read(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
+  readCached(offset: number, maxBytes: number, upTo: number): RecordRange | undefined;
 }
 
 /** State shared by the components of one partition log. */

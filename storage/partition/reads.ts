@@ -71,7 +71,15 @@ export class LogReads {
   }
 
   get byTime(): TimeLookup {
-    this.#byTime ??= new TimeLookup(this.#log);
+    const { segments, index, indexBuilder, partition } = this.#log;
+    this.#byTime ??= new TimeLookup({
+      segments,
+      index,
+      indexBuilder,
+      partition,
+      readIsolated: async (offset, maxBytes, upTo) =>
+        partition.readCached(offset, maxBytes, upTo) ?? this.byOffset.readIsolated(offset, maxBytes, upTo),
+    });
     return this.#byTime;
   }
 }

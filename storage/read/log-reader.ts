@@ -23,6 +23,7 @@ import type { OffsetIndex } from '../indexes/offset-index.ts';
 import {
   BATCH_BYTES_MAX,
   FILE_READ_BYTES_MAX,
+  ISOLATED_READ_BYTES_MIN,
   READ_AHEAD_BLOCK_BYTES,
   READ_BYTES_MIN,
   SCAN_BYTES,
@@ -57,6 +58,8 @@ interface ReadRequest {
   readonly maxBytes: number;
   readonly upToOffset: number;
   readonly batchBytesMax: number;
+  /** No read continues where this one ends, so it neither starts a scan nor takes part in one. */
+  readonly isIsolated: boolean;
 }
 
 interface ReadStart {
@@ -155,16 +158,29 @@ export class LogReader {
    * Reads from the segment files. Instead of allocating for a batch above `batchBytesMax`, returns its size as `withheldBytes`.
    * @throws StorageError offset-out-of-range, corrupt, io
    */
-  async read(
+  read(
     offset: number,
     maxBytes: number,
     upToOffset: number,
     isolation: Isolation,
     batchBytesMax = BATCH_BYTES_MAX,
   ): Promise<RecordRange> {
+    return this.#read({ offset, maxBytes, upToOffset, batchBytesMax, isIsolated: false }, isolation);
+  }
+
+  /** Like {@link read}, for a search. It never prefetches, even if it starts where another read ended. */
+  readIsolated(offset: number, maxBytes: number, upToOffset: number): Promise<RecordRange> {
+    return this.#read(
+      { offset, maxBytes, upToOffset, batchBytesMax: BATCH_BYTES_MAX, isIsolated: true },
+      'all',
+    );
+  }
+
+  async #read(asked: ReadRequest, isolation: Isolation): Promise<RecordRange> {
+    const { offset, maxBytes, upToOffset } = asked;
     // A single offset is in one batch, which is returned whatever its size.
     const usefulBytes = upToOffset === offset + 1 ? 1 : FILE_READ_BYTES_MAX;
-    const request = { offset, maxBytes: Math.min(maxBytes, usefulBytes), upToOffset, batchBytesMax };
+    const request = { ...asked, maxBytes: Math.min(maxBytes, usefulBytes) };
     for (;;) {
       const range = await this.#readSegments(request);
       const isComplete =
@@ -309,7 +325,9 @@ export class LogReader {
       const segment = all[index]!;
       if (segment.isRemoved) return 'segment-removed';
       if (segment.baseOffset >= request.upToOffset) break;
-      const cachedStart = this.#startWithoutIndex(segment, request.offset, sequentialReads);
+      const cachedStart = request.isIsolated
+        ? undefined
+        : this.#startWithoutIndex(segment, request.offset, sequentialReads);
       sequentialReads = cachedStart?.sequentialReads ?? 0;
       const { path, flushedBytes, compressed } = segment;
       try {
@@ -412,6 +430,7 @@ export class LogReader {
   }
 
   async #startFromIndex(segment: Segment, offset: number): Promise<ReadStart> {
+    if (offset <= segment.baseOffset) return SEGMENT_START;
     const inMemory = segment.index?.floor(offset) ?? 'not-in-memory';
     if (inMemory === 'start') return SEGMENT_START;
     const entry = inMemory === 'not-in-memory' ? await this.#options.index.floor(segment, offset) : inMemory;
@@ -432,7 +451,8 @@ export class LogReader {
   ): Promise<RecordRange | 'segment-removed' | 'mismatch' | 'end-of-file' | undefined> {
     const isSequential = start.sequentialReads > 0 && this.#canReadAhead();
     // The batch ends at or before the next index entry.
-    const randomBytesMin = start.byteLength > 0 ? 0 : READ_BYTES_MIN;
+    const guessedBytes = request.isIsolated ? ISOLATED_READ_BYTES_MIN : READ_BYTES_MIN;
+    const randomBytesMin = start.byteLength > 0 ? 0 : guessedBytes;
     const byteLengthMin = isSequential ? READ_AHEAD_BLOCK_BYTES : randomBytesMin;
     let byteLength = Math.max(request.maxBytes, Math.min(start.byteLength, SCAN_BYTES), byteLengthMin);
     let { position, expectedOffset } = start;
@@ -519,6 +539,7 @@ export class LogReader {
       );
     }
     const range = block.rangeFrom(at, request.maxBytes, upToOffset);
+    if (request.isIsolated) return releaseAndReturn(block, range);
     const end = block.position + range.end;
     this.#positions ??= new ReadPositionCache();
     // Lookups of small records are not a scan, even if the records are adjacent.

@@ -18,10 +18,12 @@ interface TimeLookupOptions {
     readonly logStartOffset: number;
     read(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
   };
+  /** Like `partition.read`, but starts no prefetching. */
+  readIsolated(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
 }
 
 const LOOKUP_READ_BYTES = 64 * 1024;
-/** The record is usually within one index interval of its entry, and every batch that is read must be verified. */
+/** One index interval, for an entry whose successor is unknown. Every batch that is returned must be verified. */
 const FIRST_READ_BYTES = 4 * 1024;
 
 export class TimeLookup {
@@ -96,7 +98,11 @@ export class TimeLookup {
       const entry = await this.#entryBefore(segment, timestampMs);
       if (segment.isRemoved) return 'segment-removed';
       const fromOffset = Math.max(logStart, entry?.offset ?? segment.baseOffset);
-      const match = await this.#scanForTimestamp(fromOffset, Math.min(upTo, segment.endOffset), timestampMs);
+      // The record usually precedes the next entry, so one read finds it.
+      const firstBytes =
+        entry && entry.nextPosition >= 0 ? entry.nextPosition - entry.position : FIRST_READ_BYTES;
+      const end = Math.min(upTo, segment.endOffset);
+      const match = await this.#scanForTimestamp(fromOffset, firstBytes, end, timestampMs);
       if (match !== undefined) return match;
     }
     return undefined;
@@ -143,13 +149,15 @@ export class TimeLookup {
 
   async #scanForTimestamp(
     fromOffset: number,
+    firstBytes: number,
     upTo: number,
     timestampMs: number,
   ): Promise<TimestampedOffset | undefined> {
     const cursor = new BatchCursor();
     for (let offset = fromOffset; offset < upTo; ) {
-      const maxBytes = offset === fromOffset ? FIRST_READ_BYTES : LOOKUP_READ_BYTES;
-      const range = await this.#options.partition.read(offset, maxBytes, upTo);
+      const range = await (offset === fromOffset
+        ? this.#options.readIsolated(offset, firstBytes, upTo)
+        : this.#options.partition.read(offset, LOOKUP_READ_BYTES, upTo));
       if (range.end === range.start) return undefined;
       cursor.reset(range);
       while (cursor.nextBatch()) {

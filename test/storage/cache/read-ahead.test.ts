@@ -44,6 +44,7 @@ import { turns } from '../../helpers/turns.ts';
 /** A file system whose reads can be paused. */
 class PausableReads {
   isPaused = false;
+  count = 0;
   waiting: (() => void)[] = [];
   readonly #arrivals: (() => void)[] = [];
   readonly fileSystem: FileSystem;
@@ -68,6 +69,7 @@ class PausableReads {
   #wrap(file: OpenFile): OpenFile {
     return {
       read: async (...args) => {
+        this.count++;
         if (this.isPaused) {
           const turn = new Promise<void>((resolve) => this.waiting.push(resolve));
           for (const resolve of this.#arrivals.splice(0)) resolve();
@@ -138,6 +140,19 @@ describe('a sequential reader', () => {
     expect(store.counters.readAheads).toBeGreaterThan(2);
     // A batch that spans two blocks is read twice.
     expect(files.bytesRead - before).toBeLessThan(1.3 * partition.byteSize);
+  });
+
+  it('is not inferred from lookups by time, which take one read each', async () => {
+    const { store, partition, pausable } = await openLog(0);
+    const lengths = Array.from({ length: 60 }, (_, index) => [30_000, 900, 20_000][index % 3]!);
+    for (const [index, length] of lengths.entries())
+      await append(partition, [{ ...record('v'.repeat(length)), timestampMs: 1000 + index }]).flushed;
+    // Evicts the last batch from the cache.
+    await append(partition, [record('v'.repeat(2_000_000))]).flushed;
+    const before = pausable.count;
+    for (const offset of lengths.keys())
+      expect(await partition.offsetForTime(1000 + offset, partition.flushedOffset)).toMatchObject({ offset });
+    expect([pausable.count - before, store.counters.readAheads]).toEqual([lengths.length, 0]);
   });
 
   it('is not inferred from random reads', async () => {
