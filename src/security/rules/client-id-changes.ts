@@ -8,18 +8,26 @@ import { subjectKey } from './subject-key.ts';
 const PREFIXES_MAX = 64;
 
 export class ClientIdChanges {
-  #rules: ReadonlyMap<string, AccessRuleView>;
+  readonly #rules: Map<string, AccessRuleView>;
 
   constructor(rules: readonly AccessRuleView[]) {
-    this.#rules = clientIdRules(rules);
+    this.#rules = new Map(rules.filter(({ kind }) => kind === 'client-id').map((rule) => [rule.id, rule]));
   }
 
-  /** Compares the current rules with those of the previous call. */
-  update(rules: readonly AccessRuleView[]): AffectedClients {
-    const [before, after] = [this.#rules, clientIdRules(rules)];
-    this.#rules = after;
-    const added = [...after.values()].filter(({ id }) => !before.has(id));
-    const removed = [...before.values()].filter(({ id }) => !after.has(id));
+  /** @param ids must include every rule that was added or removed since the previous call */
+  update(ids: readonly string[], current: { get(id: string): AccessRuleView | undefined }): AffectedClients {
+    const added: AccessRuleView[] = [];
+    const removed: AccessRuleView[] = [];
+    for (const id of ids) {
+      const [before, after] = [this.#rules.get(id), current.get(id)];
+      if (before === undefined && after?.kind === 'client-id') {
+        this.#rules.set(id, after);
+        added.push(after);
+      } else if (before !== undefined && after === undefined) {
+        this.#rules.delete(id);
+        removed.push(before);
+      }
+    }
     const users = [...new Set([...added, ...removed].map(({ user }) => user))];
     // An allow rule also closes its IDs to other users.
     const idPrefixes = added
@@ -30,8 +38,4 @@ export class ClientIdChanges {
     );
     return hasSelector || idPrefixes.length > PREFIXES_MAX ? 'all' : { users, idPrefixes };
   }
-}
-
-function clientIdRules(rules: readonly AccessRuleView[]): Map<string, AccessRuleView> {
-  return new Map(rules.filter(({ kind }) => kind === 'client-id').map((rule) => [rule.id, rule]));
 }

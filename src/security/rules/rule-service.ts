@@ -51,7 +51,7 @@ export async function openRules(
     },
   });
   const clientIdChanges = new ClientIdChanges(store.list());
-  const onRulesChanged = () => access.invalidate(clientIdChanges.update(store.list()));
+  const onRulesChanged = (ids: readonly string[]) => access.invalidate(clientIdChanges.update(ids, store));
   store.onStoredChange(onRulesChanged);
   mappings.onReplaced(() => access.invalidate({ users: [], idPrefixes: [] }));
   owners.onChange(() => access.forgetDecisions());
@@ -68,8 +68,7 @@ export async function openRules(
     },
     prepare: (next) => () => {
       mqtt = next.mqtt;
-      store.declare(next.access ?? []);
-      onRulesChanged();
+      onRulesChanged(store.declare(next.access ?? []));
     },
     collect(sink) {
       for (const [kind, count] of Object.entries(denials)) sink.add('access_denied_total', count, { kind });

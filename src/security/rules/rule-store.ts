@@ -29,13 +29,19 @@ export class RuleStore {
     return new RuleStore(await StoredMap.open(options), audit, clock);
   }
 
-  /** Replaces the rules of the configuration file. */
-  declare(rules: readonly AccessRule[]): void {
+  /** Replaces the rules of the configuration file. Returns the IDs of the old and the new ones. */
+  declare(rules: readonly AccessRule[]): string[] {
+    const before = this.#declared;
     this.#declared = new Map(rules.map((rule) => ruleView(rule, 'file')).map((view) => [view.id, view]));
+    return [...before.keys(), ...this.#declared.keys()];
   }
 
-  onStoredChange(listener: () => void): void {
+  onStoredChange(listener: (ids: readonly string[]) => void): void {
     this.#stored.onChange(listener);
+  }
+
+  get(id: string): AccessRuleView | undefined {
+    return this.#declared.get(id) ?? this.#stored.entries.get(id);
   }
 
   /** A stored rule that was later copied to the file is listed twice, because removing one copy leaves the other. */

@@ -1,10 +1,12 @@
 // Rules from the configuration file and the MetaStore.
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Mappings } from '../../../../protocols/mapping/mappings.ts';
+import { ruleView } from '../../../../src/config/definitions/access-rule.ts';
 import { readConfig } from '../../../../src/config/load.ts';
 import { SYSTEM_CLOCK } from '../../../../src/hub/clock.ts';
 import { Audit } from '../../../../src/security/audit.ts';
 import { openRules } from '../../../../src/security/rules/rule-service.ts';
+import { RuleStore } from '../../../../src/security/rules/rule-store.ts';
 import { RULES_PREFIX } from '../../../../src/security/service.ts';
 import { type MetaStore, openMetaStore } from '../../../../storage/index.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
@@ -88,6 +90,25 @@ describe('run-time rules', () => {
     await rules.remove(ann, [rules.list()[1]!.id]);
     expect(seen).toEqual([true, false, true]);
     expect(log.info.mock.calls.map(([, { action }]) => action)).toEqual(['rule-added', 'rule-removed']);
+  });
+
+  it('report the clients that a change affects, without listing all rules', async () => {
+    const { access, rules, prepare } = await open();
+    const affected: unknown[] = [];
+    access.onClientIdChange((clients) => affected.push(clients));
+    const list = vi.spyOn(RuleStore.prototype, 'list');
+    onTestFinished(() => list.mockRestore());
+    const rule = allow('write', 'client-id', 'truck', { user: 'ann' });
+    await rules.add(ann, [allow('read', 'group', 'a')]);
+    await rules.add(ann, [rule]);
+    await rules.remove(ann, [ruleView(rule, 'runtime').id]);
+    for (const access of [[rule], [rule], []])
+      (await prepare({ ...read(READ_ALL).config!.broker, access }))();
+    const none = { users: [], idPrefixes: [] };
+    const added = { users: ['ann'], idPrefixes: ['truck'] };
+    const removed = { users: ['ann'], idPrefixes: [] };
+    expect(affected).toEqual([none, added, removed, added, none, removed]);
+    expect(list).not.toHaveBeenCalled();
   });
 
   it('grant nothing extra during a change that takes several transactions', async () => {
