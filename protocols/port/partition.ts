@@ -149,8 +149,8 @@ export interface Partition {
   readonly highWatermark: number;
   readonly lastStableOffset: number;
   /**
-   * No record at or after this offset has headers or is marked ({@link RecordWriter.isMarked}), so searches for such
-   * records can stop here. Records that existed when the log was opened count as marked.
+   * No record at or after this offset is marked ({@link RecordWriter.isMarked}), so searches for such records can stop
+   * here. Records that existed when the log was opened count as marked.
    */
   readonly markedEnd: number;
   /** Whether records are acknowledged before they are flushed (`flush.messages` above 1). */

@@ -54,7 +54,7 @@ export interface RecordWriter {
   lastingSource: Uint8Array | undefined;
   /**
    * Flags the batch as one that searches, such as for retained messages, must read: {@link Partition.markedEnd}
-   * advances past it. Writing a header sets the flag automatically.
+   * advances past it. Writing the header `mqtt.retain` sets the flag automatically.
    */
   isMarked: boolean;
   /**

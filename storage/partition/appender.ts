@@ -95,7 +95,7 @@ export class LogAppender {
   }
 
   /**
-   * End offset of the last batch that has record headers or that a caller flagged with {@link BatchWriter.isMarked}.
+   * End offset of the last batch that is flagged with {@link BatchWriter.isMarked}.
    * Batches from before the log was opened all count as flagged.
    */
   get markedEnd(): number {

@@ -41,6 +41,9 @@ const LOOP_COPY_BYTES_MAX = 48;
 /** Assumed ratio of encoded size to source size when there is no hint. */
 const DEFAULT_EXPANSION_RATIO = 3;
 
+/** Every interface can write this header, so it is recognized here, where none can miss it. */
+const MARKING_HEADER = Buffer.from('mqtt.retain');
+
 /** Returns a new chunk with at least `minBytes` free. The previous chunk receives no more batches. */
 type ChunkSource = (minBytes: number) => Chunk;
 
@@ -59,9 +62,7 @@ export class BatchWriter {
   readonly #window = new SourceWindow();
   /** A source buffer whose bytes do not change, so it may be copied ahead in bulk. */
   lastingSource: Uint8Array | undefined;
-  /**
-   * Whether this batch advances the log's `markedEnd` offset. Set when a record has headers; callers may also set it.
-   */
+  /** Whether this batch advances the log's `markedEnd` offset. Set by a {@link MARKING_HEADER}, or by the caller. */
   isMarked = false;
   /** Whether this batch is committed only after its flush, under any policy. Callers may set it. */
   needsFlush = false;
@@ -150,7 +151,6 @@ export class BatchWriter {
     this.#at = writeArrayPrefix(bytes, view, at, 2 * headerCount);
     this.#recordAt = recordAt;
     this.#headersLeft = headerCount;
-    if (headerCount > 0) this.isMarked = true;
     this.#lastKey = headerCount === 0 && keyStart === 0 && keyEnd === source.length ? source : undefined;
     if (this.#recordCount === 0) {
       this.#firstTimestampMs = timestampMs;
@@ -269,6 +269,7 @@ export class BatchWriter {
     const bytes = this.#bytes;
     let at = writeStrPrefix(bytes, view, this.#at, nameLength);
     this.#copy(source, nameStart, nameEnd, at);
+    if (nameLength === MARKING_HEADER.length && isMarkingHeaderAt(bytes, at)) this.isMarked = true;
     at += nameLength;
     if (valueEnd < 0) {
       bytes[at++] = MSGPACK_NIL;
@@ -521,6 +522,12 @@ export class BatchWriter {
       bytes.set(length === source.length ? source : source.subarray(start, end), to);
     }
   }
+}
+
+function isMarkingHeaderAt(bytes: Buffer, at: number): boolean {
+  for (let index = 0; index < MARKING_HEADER.length; index++)
+    if (bytes[at + index] !== MARKING_HEADER[index]) return false;
+  return true;
 }
 
 /** Copies at least four bytes between disjoint ranges. The last word may overlap the one before it. */

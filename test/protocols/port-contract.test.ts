@@ -1,6 +1,7 @@
 // The behaviour of the port that the MQTT front end relies on. It runs against the real hub and against the in-memory
 // hub of the front-end tests, so that the two cannot drift apart.
 import { assert, beforeEach, describe, expect, test } from 'vitest';
+import { ATTRIBUTE } from '../../protocols/mapping/attribute-names.ts';
 import type {
   Hub,
   Partition,
@@ -173,7 +174,7 @@ describe.each([
       expect(await read(0)).toEqual({ texts: ['a'], nextOffset: 1 });
     });
 
-    test('advances markedEnd only past a marked record or one with a header', async () => {
+    test('advances markedEnd only past a marked record or one with the retain header', async () => {
       await publishEach('plain');
       expect(partition.markedEnd).toBe(0);
       await hub.publish(partition, (writer) => {
@@ -182,12 +183,13 @@ describe.each([
       });
       await publishEach('plain');
       expect(partition.markedEnd).toBe(2);
-      await hub.publish(partition, (writer) => {
-        const bytes = Buffer.from('nv');
-        writer.startRecord(1000, bytes, -1, -1, 1);
-        writer.header(bytes, 0, 1, 1, 2);
-        writer.endRecord(bytes, -1, -1, null);
-      });
+      for (const name of [ATTRIBUTE.RETAIN, 'trace-id', 'mqtt.retail', 'mqtt.retained'])
+        await hub.publish(partition, (writer) => {
+          const bytes = Buffer.from(`1${name}`);
+          writer.startRecord(1000, bytes, -1, -1, 1);
+          writer.header(bytes, 1, bytes.length, 0, 1);
+          writer.endRecord(bytes, -1, -1, null);
+        });
       expect(partition.markedEnd).toBe(4);
     });
   });

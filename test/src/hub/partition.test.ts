@@ -40,17 +40,17 @@ test('appended records survive a restart and a crash', async () => {
   expect(await readTexts(hub, reopened)).toEqual(['a', 'b', 'c', 'd']);
 });
 
-test('markedEnd advances past batches with headers or marked records', async () => {
+test('markedEnd advances past batches with the retain header or marked records', async () => {
   const directory = temporaryDirectory();
   const first = await openTestHub(directory);
   const partition = await createPartition(first.hub, 't');
   await append(partition, 'a', 'b');
   expect(partition.markedEnd).toBe(0);
-  const name = Buffer.from('name');
+  const name = Buffer.from('mqtt.retain');
   const withHeader = partition.append({ acks: 'flushed' }, (writer) => {
     writeText(writer, 'c');
     writer.startRecord(1000, name, -1, -1, 1);
-    writer.header(name, 0, 4, -1, -1);
+    writer.header(name, 0, name.length, -1, -1);
     writer.endRecord(name, 0, 4, null);
   });
   await acknowledgedOf(withHeader);

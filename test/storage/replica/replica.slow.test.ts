@@ -55,7 +55,10 @@ async function batchesOf(log: PartitionLog, offset = 0): Promise<Buffer> {
 describe('appending copied batches', () => {
   it('reproduces the bytes, epochs, producer state and aborted transactions', async () => {
     const { log: leader } = await new Machine().open(1);
-    append(leader, [{ ...record('a'), headers: [['name', null]] }], { ...producer(0), transactional: true });
+    append(leader, [{ ...record('a'), headers: [['mqtt.retain', null]] }], {
+      ...producer(0),
+      transactional: true,
+    });
     leader.replica!.setRole(3, true);
     await leader.endTransaction(ABORT).flushed;
     const { log } = await new Machine().open(3);

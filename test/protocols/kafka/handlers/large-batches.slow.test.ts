@@ -15,7 +15,7 @@ const COUNT = 32_768;
 const RECORDS = Array.from({ length: COUNT }, (_, at) => ({
   key: at % 7 === 6 ? null : Buffer.from(`meters/${at}`),
   value: at % 900 === 899 ? null : Buffer.from(`${at}`.repeat(at % 20)),
-  headers: at % 700 === 255 ? [['trace', Buffer.from(`${at}`)]] : [],
+  headers: at % 700 === 255 ? [['mqtt.retain', Buffer.from(`${at}`)]] : [],
 }));
 const timestampsMs = RECORDS.map((_, at) => 1_700_000_000_000 + (at % 1000));
 
