@@ -82,6 +82,12 @@ export class BufferPool {
     return this.#pop(sizeClass);
   }
 
+  /** Like {@link take}, but prefers a larger free buffer of up to `bytesMax` to an allocation. */
+  takeUpTo(bytes: number, bytesMax: number): Buffer {
+    const free = this.#classes.find(({ size, free }) => size >= bytes && size <= bytesMax && free.length > 0);
+    return this.take(free?.size ?? bytes);
+  }
+
   /** Returns a buffer to the pool. The buffer and its views must not be used afterwards. Ignores other sizes. */
   release(buffer: Buffer): void {
     const sizeClass = this.#classFor(buffer.length);

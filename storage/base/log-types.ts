@@ -129,6 +129,8 @@ export interface BatchOptions {
   readonly defersFlush?: boolean;
   /** Estimated upper bound of the encoded size, used to choose a large enough buffer. */
   readonly byteLengthHint?: number;
+  /** The length that the writer will stage. Without room for it, the first buffer would be dropped unused. */
+  readonly stagedBytes?: number | undefined;
 }
 
 /** The location of a batch on disk. */

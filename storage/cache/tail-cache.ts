@@ -111,6 +111,8 @@ export interface ChunkOwner {
 
 /** Fraction of the limit reserved for chunks. */
 const CHUNK_FRACTION_MIN = 1 / 4;
+/** Fraction of the limit that a chunk may take if it is larger than requested. */
+const OVERSIZED_CHUNK_FRACTION_MAX = 1 / 8;
 
 /** Keeps a slow log from filling the cache with records that its live readers have long passed. */
 interface AgeLimit {
@@ -155,8 +157,10 @@ export class TailCache {
   }
 
   newChunk(minBytes: number, owner: ChunkOwner): Chunk {
+    // A busy partition fills any buffer. Insisting on one size would allocate whenever the mix of batch sizes shifts.
+    const bytesMax = minBytes < CHUNK_BYTES_MAX ? minBytes : this.bytesMax * OVERSIZED_CHUNK_FRACTION_MAX;
     // The buffer is uninitialised, but only encoded bytes are ever exposed.
-    return new Chunk(this.#pool.take(minBytes), owner);
+    return new Chunk(this.#pool.takeUpTo(minBytes, bytesMax), owner);
   }
 
   add(chunk: Chunk): void {

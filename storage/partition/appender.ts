@@ -15,6 +15,7 @@ import {
   batchLastOffsetAt,
   batchRecordCountAt,
 } from '../format/frame.ts';
+import { RECORD_FIXED_BYTES_MAX } from '../format/record-frame.ts';
 import {
   BATCH_BYTES_MAX,
   BATCH_INITIAL_BYTES,
@@ -234,7 +235,9 @@ export class LogAppender {
     stamp: number,
   ): GroupedAppend {
     this.sealShared();
-    const minBytes = Math.min(options.byteLengthHint ?? 0, BATCH_BYTES_MAX);
+    const { byteLengthHint = 0, stagedBytes } = options;
+    const stagingBytes = stagedBytes === undefined ? 0 : RECORD_FIXED_BYTES_MAX + stagedBytes;
+    const minBytes = Math.min(byteLengthHint, BATCH_BYTES_MAX) + stagingBytes;
     const writer = this.#beginBatch(minBytes, options, controlAttributes);
     writer.stamp = stamp;
     this.#isInFillCallback = true;

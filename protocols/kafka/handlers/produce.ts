@@ -621,6 +621,7 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
     state.acks ?? 'flushed',
     logAppendTimeMs >= 0,
     state.call.owner,
+    destination === ORDINARY && checkedItem.draft === undefined ? recordBytes.length : undefined,
   );
   if (hub.cluster.multiNode !== undefined) options = withReplication(options, state.request);
   const appended = destination.append(checkedItem, recordBytes, options, timestamps, verdict);

@@ -90,13 +90,15 @@ export function toBatchOptions(
   acks: Acks,
   logAppendTime: boolean,
   user?: string,
+  stagedBytes?: number,
 ): BatchOptions {
   const byteLengthHint = estimateStoredBytes(batch, section);
-  if (batch.producerId < 0) return { acks, logAppendTime, byteLengthHint };
+  if (batch.producerId < 0) return { acks, logAppendTime, byteLengthHint, stagedBytes };
   return {
     acks,
     logAppendTime,
     byteLengthHint,
+    stagedBytes,
     producerId: batch.producerId,
     producerEpoch: batch.producerEpoch,
     baseSequence: batch.baseSequence,

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { BufferPool } from '../../../storage/base/buffer-pool.ts';
 import { type Chunk, ChunkRange, PartitionTail, TailCache } from '../../../storage/cache/tail-cache.ts';
-import { CHUNK_BYTES_MIN } from '../../../storage/limits.ts';
+import { CHUNK_BYTES_MAX, CHUNK_BYTES_MIN } from '../../../storage/limits.ts';
 import { STORE_DEFAULTS } from '../../../storage/store-options.ts';
 
 /** A cache that holds two minimum-size chunks. */
@@ -26,6 +26,21 @@ it('returns an evicted chunk to the pool', () => {
   filled();
   expect(pool.bytes).toBe(CHUNK_BYTES_MIN);
 });
+
+it.each([
+  { cacheMiB: 40, minBytes: CHUNK_BYTES_MAX, isReused: true },
+  { cacheMiB: 40, minBytes: CHUNK_BYTES_MIN, isReused: false },
+  { cacheMiB: 8, minBytes: CHUNK_BYTES_MAX, isReused: false },
+])(
+  'gives a larger free buffer only to a full-size chunk of a large cache: %o',
+  ({ cacheMiB, minBytes, isReused }) => {
+    const pool = new BufferPool(8 << 20);
+    const free = pool.take(4 << 20);
+    pool.release(free);
+    const { bytes } = new TailCache(cacheMiB << 20, pool).newChunk(minBytes, { evict() {} });
+    expect([bytes === free, bytes.length]).toEqual([isReused, isReused ? free.length : minBytes]);
+  },
+);
 
 it('returns a leased chunk only after its last release', () => {
   const { pool, filled } = createCache();

@@ -5,6 +5,7 @@ import { crc32c } from '@node-rs/crc32';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
 import { BufferPool } from '../../../../storage/base/buffer-pool.ts';
+import { TailCache } from '../../../../storage/cache/tail-cache.ts';
 import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
 import { FaultyFileSystem } from '../../../src/hub/hub-fixture.ts';
@@ -272,6 +273,14 @@ test('timestamps are kept to the millisecond', async () => {
     const { topics } = await client.request(api.listOffsets, 5, offsetsOf(name, requested));
     expect(topics[0]?.partitions[0]).toMatchObject({ offset, timestamp });
   }
+});
+
+test('a large batch takes one chunk for its records and their staged source', async () => {
+  const { name, partition, client } = await topicOf();
+  const newChunk = vi.spyOn(TailCache.prototype, 'newChunk');
+  onTestFinished(() => newChunk.mockRestore());
+  await produce(client, name, batch('v'.repeat(600_000)));
+  expect([partition.highWatermark, newChunk.mock.calls.length]).toEqual([1, 1]);
 });
 
 test.skipIf(process.platform === 'win32')(
