@@ -193,14 +193,25 @@ export class AdminClient {
       ...connectAttempts(TIMEOUT_MS),
       ...this.#credentials.tls,
     };
+    let isConnecting = false;
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      request(url, options, resolve).on('error', reject).end(payload);
+      request(url, options, resolve)
+        .on('socket', (socket) => {
+          if (!socket.connecting) return;
+          isConnecting = true;
+          socket.prependOnceListener(url.protocol === 'https:' ? 'secureConnect' : 'connect', () => {
+            isConnecting = false;
+          });
+        })
+        .on('error', reject)
+        .end(payload);
     }).catch((error) => {
       const mayNeedTls = url.protocol === 'http:' && error.code === 'ECONNRESET';
       const hint = mayNeedTls ? '. If the listener has TLS, use https:// and --ca.' : '';
       throw new CommandError(
         `${url.origin} cannot be reached: ${describeFailure(error)}${hint}`,
         EXIT.unreachable,
+        isConnecting ? { code: 'not_connected' } : {},
       );
     });
     const { statusCode = 0 } = response;

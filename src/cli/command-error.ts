@@ -3,7 +3,7 @@ import { type CliIo, EXIT } from './terminal/cli-io.ts';
 /** Ends a command with a message on stderr and an exit code. */
 export class CommandError extends Error {
   readonly exitCode: number;
-  /** The API's error code, if it rejected the request. */
+  /** The API's error code, if it rejected the request, or `not_connected` if the request was never sent. */
   readonly code: string | undefined;
   /** The request parameter that the API rejected. */
   readonly field: string | undefined;

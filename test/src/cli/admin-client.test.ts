@@ -10,8 +10,10 @@ import { importSchemas } from '../../../src/cli/admin/schema-import.ts';
 import { AdminClient } from '../../../src/cli/admin-client.ts';
 import { resolveCredentials } from '../../../src/cli/credentials/options.ts';
 import type { CliIo } from '../../../src/cli/terminal/cli-io.ts';
+import { closedAddress } from '../../helpers/ports.ts';
 import { charactersSearched } from '../../helpers/searched-text.ts';
 import { withDirectory } from '../../helpers/store-fixture.ts';
+import { captureCommand } from './run-command.ts';
 
 const io = { environment: {}, err() {} } as unknown as CliIo;
 
@@ -47,6 +49,29 @@ it('sends no request whose name would address another resource', async () => {
     await expect(client.request('DELETE', path)).rejects.toMatchObject({ exitCode: 2 });
   await client.request('DELETE', '/topics/..a?filter=a/..');
   expect(paths).toEqual(['/topics/..a?filter=a/..']);
+});
+
+describe('a failed "devices send"', () => {
+  const send = (admin: string) => captureCommand(`devices send pump-7 stop --admin ${admin}`, '', {});
+
+  it('does not say that the command may be stored if the connection was refused', async () => {
+    const { exitCode, err } = await send(await closedAddress());
+    expect([exitCode, err]).toEqual([3, expect.stringContaining('ECONNREFUSED')]);
+    expect(err).not.toContain('may be stored');
+  });
+
+  it('does not say so if the TLS handshake failed', async () => {
+    const { baseUrl } = await clientOf((_request, response) => response.end());
+    const { exitCode, err } = await send(`${baseUrl}`.replace('http:', 'https:'));
+    expect(exitCode).toBe(3);
+    expect(err).not.toContain('may be stored');
+  });
+
+  it('says so if the connection broke after the request', async () => {
+    const { baseUrl } = await clientOf(({ socket }) => socket.destroy());
+    const { exitCode, err } = await send(`${baseUrl}`);
+    expect([exitCode, err]).toEqual([3, expect.stringContaining('may be stored')]);
+  });
 });
 
 describe('a registry quota', () => {
