@@ -31,7 +31,7 @@ import { recordLineSchema, recordLines } from './ndjson.ts';
 import { POSITION_FORMS, parseReadPosition, type ReadPosition, withUnixTime } from './position.ts';
 import { RecordReader } from './reader.ts';
 import { type ReadBudget, RecordSource } from './source.ts';
-import { precedesLog, segmentsOutside, timeRangeOf } from './time-range.ts';
+import { precedesLog, reversedWarning, segmentsOutside, timeRangeOf } from './time-range.ts';
 
 /** Limits on the log bytes that one response scans and buffers. */
 const SCANNED_BYTES_MAX = 256 * 1024 * 1024;
@@ -301,7 +301,8 @@ async function resolveSelection(
       throw partitionReadError(partition, error);
     }
   });
-  return { spans, times: timeRangeOf(from, to), warning: trimmedWarning(topic, trimmed) };
+  const warning = reversedWarning(from, to) ?? trimmedWarning(topic, trimmed);
+  return { spans, times: timeRangeOf(from, to), warning };
 }
 
 function trimmedWarning({ name }: TopicView, partitions: readonly number[]): string | undefined {

@@ -31,7 +31,7 @@ const endSchema = z
       warning: z
         .string()
         .optional()
-        .meta({ description: 'In the first response, if the range begins before the log.' }),
+        .meta({ description: 'In the first response, if the range begins before the log or is reversed.' }),
       error: z
         .strictObject({ code: z.string(), message: z.string() })
         .optional()

@@ -17,6 +17,12 @@ export function timeRangeOf(from: ReadPosition, to: ReadPosition): TimeRange | u
   return [from.kind === 'time' ? from.timestampMs : null, to.kind === 'time' ? to.timestampMs : null];
 }
 
+/** Not an error, because a client that polls from its own clock to `now` can be ahead of the hub. */
+export function reversedWarning(from: ReadPosition, to: ReadPosition): string | undefined {
+  if (from.kind !== 'time' || to.kind !== 'time' || from.timestampMs <= to.timestampMs) return undefined;
+  return 'the range ends before it starts, so it has no records; give the earlier time first';
+}
+
 /** Whether any time from `minMs` to `maxMs` is in the range. */
 export function overlaps([fromMs, toMs]: TimeRange, minMs: number, maxMs = minMs): boolean {
   return (fromMs === null || maxMs >= fromMs) && (toMs === null || minMs < toMs);

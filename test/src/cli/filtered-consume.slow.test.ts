@@ -42,6 +42,15 @@ it.each([
   expect(await offsetsOf(command)).toEqual(offsets);
 });
 
+it('warns of a time range that ends before it starts, but not of an empty one', async () => {
+  expect(await runCommand(admin, 'consume site 2026-01-02:2026-01-01')).toMatchObject({
+    exitCode: 0,
+    out: '',
+    err: expect.stringContaining('ends before it starts'),
+  });
+  expect(await offsetsOf('consume site 2026-01-01:2026-01-01')).toEqual([]);
+});
+
 it.each(['consume site/d9/cmd', 'consume site/d9/cmd -5'])(
   '%s reads only the batches with matches',
   async (command) => {
