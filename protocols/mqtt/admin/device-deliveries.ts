@@ -232,7 +232,10 @@ async function startOfNewest(query: TopicQuery, log: Partition, cursor: number):
     // The candidates of an inexact window may all be for other devices.
     const weight = window.isExact ? 1 : MATCHES_MAX / LOOKBACK_OFFSETS;
     for (let offset = window.previous(to - 1); offset >= window.from; offset = window.previous(offset - 1)) {
-      count += weight;
+      // An inexact window includes the offsets that a restore has skipped, which have no records.
+      const gap = log.lostRanges?.find((lost) => lost.offset <= offset && offset < lost.endOffset);
+      if (gap === undefined) count += weight;
+      else offset = gap.offset;
       if (count >= MATCHES_MAX) return offset;
     }
     to = window.from;

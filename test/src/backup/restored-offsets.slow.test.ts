@@ -127,6 +127,11 @@ it('leaves the gap out of lags, queues and the newest records', async () => {
   ];
   expect(await counts()).toEqual([2, 2, 2]);
   expect(await valuesFrom(restored, -2)).toEqual(['one', 'two']);
+  const { deliveries } = await restored.api('GET /mqtt/devices/door/messages');
+  expect(deliveries.slice(0, 2)).toMatchObject([
+    { offset: 2, state: 'queued' },
+    { offset: 1, state: 'queued' },
+  ]);
   // An autoscaler subtracts the committed offset from the log end.
   const admin = await kafkaAdmin(restored);
   const committed = async (groupId: string) =>
