@@ -2,7 +2,7 @@
 import type { SnapshotFile } from '../../storage/backup/index.ts';
 import type { LogStore, MetaStore } from '../../storage/index.ts';
 import type { LocalHub } from '../hub/hub.ts';
-import { type BackupDescription, BackupError, formatOf } from './format.ts';
+import { type BackupDescription, BackupError, withFormat } from './format.ts';
 import { currentLogs, describeHub } from './local-hub.ts';
 import { withOutputNames } from './outputs.ts';
 
@@ -62,10 +62,7 @@ export class Backups {
     try {
       const description = await snapshot.take(
         () => currentLogs(this.#hub),
-        async (): Promise<BackupDescription> => ({
-          ...formatOf(snapshot.features),
-          ...(await describeHub(this.#hub, this.#store, this.#metaStore)),
-        }),
+        async () => withFormat(snapshot.features, await describeHub(this.#hub, this.#store, this.#metaStore)),
         signal,
       );
       await send(writeArchive(withOutputNames(description, this.outputs), snapshot.files()), signal);

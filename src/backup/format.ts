@@ -1,9 +1,10 @@
 // The members of a backup archive. See docs/operations/backup.md.
 import * as z from 'zod';
 import type { SegmentFeature } from '../../storage/backup/index.ts';
+import { LEDGER_PREFIX } from '../security/ledger.ts';
 
-/** Version 2 has compressed segments, and version 3 lists its features. */
-export const BACKUP_VERSION = 3;
+/** Version 2 has compressed segments, version 3 lists its features, and version 4 has a ledger. */
+export const BACKUP_VERSION = 4;
 /** The first member. */
 export const DESCRIPTION_FILE = 'backup.json';
 /** The last member, in the format of sha256sum. */
@@ -11,8 +12,8 @@ export const CHECKSUMS_FILE = 'SHA256SUMS';
 export const DESCRIPTION_BYTES_MAX = 256 * 1024 * 1024;
 
 export const descriptionSchema = z.object({
-  formatVersion: z.literal([1, 2, BACKUP_VERSION]),
-  /** In version 3, the format features that the segments need. */
+  formatVersion: z.literal([1, 2, 3, BACKUP_VERSION]),
+  /** From version 3, the format features that the segments need. */
   features: z.array(z.enum(['compression', 'merged-epochs'])).optional(),
   createdAt: z.iso.datetime(),
   clusterId: z.string(),
@@ -34,8 +35,21 @@ export type BackupDescription = z.infer<typeof descriptionSchema>;
 
 type BackupFormat = Pick<BackupDescription, 'formatVersion' | 'features'>;
 
-export function formatOf(features: readonly SegmentFeature[]): BackupFormat {
-  return { formatVersion: BACKUP_VERSION, features: [...new Set(features)] };
+/**
+ * Whether metadata with these keys has an assignment or an erasure. Release 0.10.0 would ignore both, so such a backup gets a
+ * format version that it refuses.
+ */
+export function hasLedger(keys: Iterable<string>): boolean {
+  for (const key of keys) if (key.startsWith(LEDGER_PREFIX)) return true;
+  return false;
+}
+
+export function withFormat(
+  features: readonly SegmentFeature[],
+  hub: Omit<BackupDescription, keyof BackupFormat>,
+): BackupDescription {
+  const formatVersion = hasLedger(hub.metadata.map(({ key }) => key)) ? BACKUP_VERSION : 3;
+  return { formatVersion, features: [...new Set(features)], ...hub };
 }
 
 export function featuresOf({ formatVersion, features = [] }: BackupFormat): SegmentFeature[] {

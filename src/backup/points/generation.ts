@@ -8,7 +8,7 @@ import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import { sum } from '../../../storage/base/sum.ts';
 import type { Clock, Logger, Random } from '../../../storage/index.ts';
 import { ERASED_TOPIC_PREFIX } from '../../hub/erasures/records.ts';
-import { BackupError, DamagedObject } from '../format.ts';
+import { BackupError, DamagedObject, hasLedger } from '../format.ts';
 import type { Capture, PointSource } from '../point-source.ts';
 import { type Baseline, Catalog } from './catalog.ts';
 import { encodeDocument, type Gap, type Manifest, type Section } from './documents.ts';
@@ -286,7 +286,8 @@ export class Generation {
     assert(name.sequence === (this.head?.name.sequence ?? 0) + 1, 'points are numbered consecutively');
     await this.confirmHead();
     await this.#saveCursor();
-    await this.#packs.put(name.key, await repository.encodeManifest(name, manifest));
+    const keys = this.#catalog.metadata.entries.keys();
+    await this.#packs.put(name.key, await repository.encodeManifest(name, manifest, hasLedger(keys)));
     this.#previousKey = this.head?.name.key ?? '';
     this.head = { name, manifest };
     this.#pending = undefined;

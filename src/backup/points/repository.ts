@@ -17,7 +17,8 @@ import { correctFlippedBit } from './flipped-bit.ts';
 import { type PointName, packPrefix, parsePointKey, pointPrefix } from './object-names.ts';
 
 const MAGIC = Buffer.from('PLB');
-const POINT_FORMAT_VERSION = 1;
+/** Version 2 differs from version 1 only in that the point has a ledger. */
+const POINT_FORMAT_VERSION = 2;
 const NO_KEY_ID = Buffer.alloc(KEY_ID_BYTES);
 const HEADER_BYTES = MAGIC.length + 1 + KEY_ID_BYTES;
 const HASH_BYTES = 32;
@@ -57,16 +58,16 @@ export class Repository {
     return points;
   }
 
-  encodeManifest({ key }: PointName, manifest: Manifest): Promise<Buffer> {
-    return this.encodeDocument(key, manifest);
+  encodeManifest({ key }: PointName, manifest: Manifest, hasLedger: boolean): Promise<Buffer> {
+    return this.encodeDocument(key, manifest, hasLedger ? POINT_FORMAT_VERSION : 1);
   }
 
   /** Encodes an object that has its own hash. */
-  async encodeDocument(key: string, value: object): Promise<Buffer> {
+  async encodeDocument(key: string, value: object, version = 1): Promise<Buffer> {
     const document = await encodeDocument(value);
     const bytes = Buffer.concat([
       MAGIC,
-      Buffer.of(POINT_FORMAT_VERSION),
+      Buffer.of(version),
       this.#encryption?.keyId ?? NO_KEY_ID,
       (await this.#encryption?.encrypt(key, document)) ?? document,
     ]);

@@ -3,7 +3,7 @@ import { basename } from 'node:path';
 import { type SnapshotFile, TopicLayout, topicOfDirectoryName } from '../../../storage/backup/index.ts';
 import { DEFAULT_LOG_DIR } from '../../../storage/index.ts';
 import type { Snapshot } from '../../backup/backups.ts';
-import { formatOf } from '../../backup/format.ts';
+import { withFormat } from '../../backup/format.ts';
 import type { HubDescription } from '../../backup/point-source.ts';
 import { ClusterCut, throwAsBusy } from './cluster-cut.ts';
 import type { NodeParts } from './leader-captures.ts';
@@ -14,7 +14,7 @@ import { singleNodeMetadata } from './single-node-metadata.ts';
 export async function takeClusterSnapshot(parts: NodeParts, signal: AbortSignal): Promise<Snapshot> {
   const cut = await ClusterCut.take(parts, 'archive', signal).catch(throwAsBusy);
   const features = [...cut.captures.values()].flatMap((capture) => capture.features);
-  const description = { ...formatOf(features), ...describeCut(parts, cut) };
+  const description = withFormat(features, describeCut(parts, cut));
   return { description, files: () => filesOf(cut), release: () => cut.release() };
 }
 

@@ -7,6 +7,7 @@ import { openRepository } from '../../../src/backup/open-repository.ts';
 import { openMetaStore } from '../../../storage/index.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { eventually } from '../../helpers/wait.ts';
+import { unpackFixture } from '../../release/data-archive.ts';
 import { startMockS3 } from '../backup/targets/s3-servers.ts';
 import { captureCommand } from '../cli/run-command.ts';
 import { type Fleet, MODES, openFleet, startFleet } from './fixture.ts';
@@ -184,3 +185,14 @@ test('reads the stored forms of the ledger', async () => {
     [undefined, false],
   ]);
 });
+
+test.for(['DIRECTORY/archive.tar', 'file://DIRECTORY/target'])(
+  'the fixture %s is restored with its assignment and its erasure',
+  async (source) => {
+    const directory = newDirectory();
+    unpackFixture('ledger', 'backups', directory);
+    const fleet = await restore(source.replace('DIRECTORY', directory));
+    expect(await fleet.customers()).toEqual({ 'a-1': 'acme' });
+    expect(fleet.nodes[0].broker.erasures.get('b-1')).toBeDefined();
+  },
+);
