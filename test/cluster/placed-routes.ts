@@ -9,7 +9,7 @@ import { until } from '../helpers/wait.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import type { ProcessCluster } from './harness/process-cluster.ts';
 
-/** The name of the topic, group, transaction and MQTT client. */
+/** The name of the topic, group, transaction, sink and MQTT client. */
 const NAME = 'placed';
 
 const PATHS: Readonly<Record<string, string>> = {
@@ -39,6 +39,7 @@ const PATHS: Readonly<Record<string, string>> = {
   listMqttBridges: 'mqtt/bridges',
   listValidatedTopics: 'validation',
   listSinks: 'sinks',
+  listSinkGivenUp: `sinks/${NAME}/given-up`,
   getDelayQueue: 'delayed',
   listDelayedMessages: 'delayed/messages',
 };
@@ -63,7 +64,7 @@ export async function createPlacedResources(cluster: ProcessCluster): Promise<vo
 /**
  * Requires a complete response from every node to every route that all nodes have.
  * @param clientHub the node that gets the MQTT client
- * @param newOperations those that some nodes lack, and that only `clientHub` must answer
+ * @param newOperations those that some nodes lack, and that only `clientHub` must answer, unless it would ask an owner
  */
 export async function checkPlacedRoutes(
   cluster: ProcessCluster,
@@ -77,13 +78,14 @@ export async function checkPlacedRoutes(
     await client.subscribeAsync(`${NAME}/#`, { qos: 1 });
     for (const [operation, path] of Object.entries(PATHS)) {
       const isNew = newOperations.includes(operation);
+      if (isNew && 'ownerOf' in PLACEMENTS[operation]!) continue;
       for (const hub of isNew ? [clientHub] : cluster.hubs) {
         // A coordinator that has just moved is still loading its state.
         await until(`node ${hub.nodeId} answers ${operation}`, async () => {
           const body = await hub.request<{ items?: unknown[] }>('GET', `/api/v1/${path}`);
           if (!isNew) expect(body).not.toHaveProperty('unavailableNodes');
           // The cluster has nothing that would fill these lists.
-          if (operation === 'listSinks' || operation === 'listDelayedMessages') return;
+          if (operation === 'listSinkGivenUp' || operation === 'listDelayedMessages') return;
           if (operation === 'listValidatedTopics') return;
           // A 0.10.0 node omits this field unless the call asks for it.
           if (operation === 'listGroups')

@@ -22,7 +22,7 @@ import { checkPlacedRoutes, createPlacedResources } from './placed-routes.ts';
 import { awaitProgress, HUB_CONFIG } from './rounds/rounds.ts';
 
 /** The placed admin operations that the last release lacks. */
-const NEW_OPERATIONS: string[] = [];
+const NEW_OPERATIONS: string[] = ['listSinkGivenUp'];
 /** The cases are CPU-bound, so their time follows the machine's speed. */
 const TIMEOUT_MS = 600_000;
 
@@ -34,12 +34,20 @@ beforeAll(async () => {
 test('a cluster serves its clients and its admin API throughout the upgrade', {
   timeout: TIMEOUT_MS,
 }, async () => {
-  // Gives a bridge an error to report.
+  // Gives a bridge and a sink an error to report.
   const failingBroker = createServer((socket) => socket.destroy());
   onTestFinished(() => void failingBroker.close());
   await once(failingBroker.listen(0, '127.0.0.1'), 'listening');
   const { port } = failingBroker.address() as AddressInfo;
-  const toml = `${HUB_CONFIG}[[bridge]]\nname = "remote"\nurl = "mqtt://127.0.0.1:${port}"\nout = ["bridged/#"]\n`;
+  const toml = `${HUB_CONFIG}[[bridge]]
+name = "remote"
+url = "mqtt://127.0.0.1:${port}"
+out = ["bridged/#"]
+[[sink]]
+name = "placed"
+topics = ["placed"]
+url = "http://127.0.0.1:${port}"
+`;
   await underLoad(
     async (cluster, workloads) => {
       // kafkajs fails a transaction if the group's coordinator moves during it.
@@ -54,7 +62,7 @@ test('a cluster serves its clients and its admin API throughout the upgrade', {
         // Each release then leads partitions that the other follows or forwards to.
         await hub.admin('partitions elect');
         await awaitProgress(workloads);
-        await checkPlacedRoutes(cluster, hub, NEW_OPERATIONS);
+        await checkPlacedRoutes(cluster, hub, hub === cluster.hubs.at(-1) ? [] : NEW_OPERATIONS);
         await until('a backup succeeds during the upgrade', () =>
           hub.admin(`backup ${cluster.directory}/via-${hub.nodeId}.tar`),
         );
