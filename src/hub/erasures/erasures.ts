@@ -61,7 +61,14 @@ export class StoredErasures implements Erasures {
 
   coversDelayed(mqttTopic: () => string, acceptedAtMs: number): boolean {
     if (this.records.pending.size === 0) return false;
-    this.#pendingSelection ??= new Selection(this.#hub, this.targets());
+    // A cutoff may have been taken before it is stored, and the message would get a later stamp.
+    const uncut = ([name, { templates }]: [string, ErasureRequest]): Target => {
+      return { name, templates, stamp: 0, receiptStamp: 0, timeMs: Number.MAX_SAFE_INTEGER };
+    };
+    this.#pendingSelection ??= new Selection(this.#hub, [
+      ...this.targets(),
+      ...Array.from(this.withoutCutoff(), uncut),
+    ]);
     return this.#pendingSelection.includesDelayed(mqttTopic(), acceptedAtMs);
   }
 

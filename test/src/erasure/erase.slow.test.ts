@@ -1,9 +1,10 @@
 import { join } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { inspect } from '../../helpers/inspect.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { type Fleet, MODES, rule, startFleet } from '../customers/fixture.ts';
 import {
+  consumeReadings,
   filesWithSecrets,
   kafkaOf,
   recordsOf,
@@ -15,22 +16,6 @@ import {
 
 const topicsOf = async (fleet: Fleet, path: string): Promise<string[]> =>
   (await fleet.api(path)).body.items.map(({ topic }) => topic).sort();
-
-/** The committed values of `readings`, up to a last one that follows the gaps. */
-async function consumeReadings(fleet: Fleet): Promise<string[]> {
-  const kafka = kafkaOf(fleet.nodes[0]);
-  const { partitions } = fleet.nodes[0].broker.hub.topics.get('readings')!;
-  for (const { partition } of partitions)
-    await fleet.api('topics/readings/records', { partition, value: 'end' });
-  const consumer = kafka.consumer({ groupId: 'gaps', maxBytesPerPartition: 2000, maxWaitTimeInMs: 50 });
-  const values: string[] = [];
-  await consumer.subscribe({ topic: 'readings', fromBeginning: true });
-  await consumer.run({ eachMessage: async ({ message }) => void values.push(String(message.value)) });
-  await eventually(() => expect(values.filter((value) => value === 'end')).toHaveLength(partitions.length), {
-    timeoutMs: 40_000,
-  }).finally(() => consumer.disconnect());
-  return values.filter((value) => value !== 'end');
-}
 
 describe.each(MODES)('%s', { timeout: 120_000 }, (mode) => {
   test('erases every kind of message of one device, and keeps all other records as they are', async () => {
@@ -146,4 +131,46 @@ test('--erase refuses a device whose customer would still see messages outside i
   });
   expect((await fleet.customers())['a-1']).toBe('acme');
   expect(await recordsOf(fleet.nodes[0])).toHaveLength(1);
+});
+
+test.for(MODES)(
+  'a session does not keep an erased message that it left unacknowledged (%s)',
+  { timeout: 120_000 },
+  async (mode) => {
+    const fleet = await startFleet(mode);
+    const truck = await fleet.device('a-1');
+    await truck.publishAsync('status/a-1', 'SECRET retained', { qos: 1, retain: true });
+    const login = { clientId: 'backend', clean: false, properties: { sessionExpiryInterval: 3600 } };
+    let sent = '';
+    const first = await fleet.device('admin', { ...login, customHandleAcks: () => {} });
+    first.stream.on('data', (chunk) => {
+      sent += chunk;
+    });
+    await first.subscribeAsync(['status/#', 'readings/#'], { qos: 1 });
+    await truck.publishAsync('readings/a-1', 'SECRET live', { qos: 1 });
+    await eventually(() => expect(sent).toMatch(/SECRET retained.*SECRET live/s));
+    first.end(true);
+
+    expect(await fleet.polylog('devices erase a-1 --yes')).toMatchObject({ exitCode: 0 });
+    expect(await filesWithSecrets(fleet.cluster?.directory ?? fleet.directory)).toEqual([]);
+    const received: string[] = [];
+    await fleet.device('admin', {
+      ...login,
+      customHandleAcks: (_topic, payload, _packet, acknowledge) => {
+        received.push(String(payload));
+        acknowledge(0);
+      },
+    });
+    await truck.publishAsync('readings/a-1', 'later', { qos: 1 });
+    await eventually(() => expect(received).toContain('later'));
+    expect(received).toEqual(['later']);
+  },
+);
+
+test('a delayed message is covered before the cutoff is stored', async () => {
+  const { erasures, clock } = (await startFleet('one node')).nodes[0].broker.hub;
+  vi.spyOn(erasures, 'setCutoff').mockResolvedValue(undefined);
+  await erasures.request(['a-1'], ['readings/{user}/#']);
+  const covers = (topic: string) => erasures.coversDelayed(() => topic, clock.now());
+  expect([covers('readings/a-1'), covers('readings/a-10')]).toEqual([true, false]);
 });

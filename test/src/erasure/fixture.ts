@@ -119,7 +119,7 @@ async function writeDeadLetters({ broker: { hub } }: Node): Promise<void> {
   }
 }
 
-async function compressAll({ nodes }: Fleet): Promise<void> {
+export async function compressAll({ nodes }: Fleet): Promise<void> {
   const logs = nodes.flatMap(({ broker }) =>
     broker.hub.topics.get('readings')!.partitions.flatMap(({ log }) => log ?? []),
   );
@@ -162,7 +162,7 @@ export const withoutSecrets = (records: string[]): string[] =>
   records.filter((each) => !each.includes('SECRET'));
 
 /** Searches the decompressed content of segments. */
-export async function filesWithSecrets(directory: string): Promise<string[]> {
+export async function filesWithSecrets(directory: string, secrets = ['SECRET']): Promise<string[]> {
   const found: string[] = [];
   for (const entry of readdirSync(directory, { recursive: true, withFileTypes: true })) {
     if (!entry.isFile() || entry.name === 'LOCK') continue;
@@ -178,7 +178,8 @@ export async function filesWithSecrets(directory: string): Promise<string[]> {
       chunks.push(chunk.subarray(0, length));
     }
     await file.close();
-    if (Buffer.concat(chunks).includes('SECRET')) found.push(path.slice(directory.length + 1));
+    const content = Buffer.concat(chunks);
+    if (secrets.some((secret) => content.includes(secret))) found.push(path.slice(directory.length + 1));
   }
   return found;
 }
@@ -192,4 +193,20 @@ export async function seriesCount({ adminUrl }: Node, device: string): Promise<n
   const body = await response.json();
   expect(response.status, JSON.stringify(body)).toBe(200);
   return body.series.flatMap((each) => each.points).reduce((sum, { count }) => sum + count, 0);
+}
+
+/** The committed values of `readings`, up to a last one that follows the gaps. */
+export async function consumeReadings(fleet: Fleet): Promise<string[]> {
+  const kafka = kafkaOf(fleet.nodes[0]);
+  const { partitions } = fleet.nodes[0].broker.hub.topics.get('readings')!;
+  for (const { partition } of partitions)
+    await fleet.api('topics/readings/records', { partition, value: 'end' });
+  const consumer = kafka.consumer({ groupId: 'gaps', maxBytesPerPartition: 2000, maxWaitTimeInMs: 50 });
+  const values: string[] = [];
+  await consumer.subscribe({ topic: 'readings', fromBeginning: true });
+  await consumer.run({ eachMessage: async ({ message }) => void values.push(String(message.value)) });
+  await eventually(() => expect(values.filter((value) => value === 'end')).toHaveLength(partitions.length), {
+    timeoutMs: 40_000,
+  }).finally(() => consumer.disconnect());
+  return values.filter((value) => value !== 'end');
 }
