@@ -10,6 +10,7 @@ import { memoryLimits } from '../protocols/mqtt/limits/memory-limits.ts';
 import type { Logger } from '../protocols/port/index.ts';
 import { startWorker } from '../storage/base/start-worker.ts';
 import { timers } from '../storage/base/timers.ts';
+import { RestoredMoves } from './admin/customers/restored-moves.ts';
 import type { BrokerConfig } from './config/broker-config.ts';
 import { automaticFetchThreads } from './config/kafka-schema.ts';
 import { availableMemory } from './config/memory.ts';
@@ -168,6 +169,12 @@ const services = ({
       };
       return { service, admins: { erasures: service }, reconfigure };
     },
+  },
+  {
+    name: 'restored-moves',
+    isNeeded: always,
+    startsLast: true,
+    create: ({ hub, messaging }) => ({ service: new RestoredMoves(hub, messaging) }),
   },
   {
     // Last, so that a hub that fails to start writes no restore point.

@@ -76,6 +76,13 @@ export interface ReadmissionOptions {
 }
 
 /** The customers of marked devices. A removal ends a device's assignment. */
+/** What happened to a device after the restored point. Neither is set if it was only erased. */
+export interface LaterChange {
+  readonly hasLeftCustomer?: boolean;
+  /** It got a customer who must not see the point's messages. */
+  readonly hadNoHistory?: boolean;
+}
+
 export interface DeviceCustomers {
   /** False after a restore that could not read the later assignments. `{device}` then matches nothing. */
   readonly isConfirmed: boolean;
@@ -85,7 +92,17 @@ export interface DeviceCustomers {
   /** Takes devices from their customers. */
   release(actor: Principal, names: readonly string[]): DeviceOutcomes;
   /** Does not look for history. A device that has another customer gives `interrupted`, so release it first. */
-  assign(actor: Principal, names: readonly string[], customer: string | undefined): DeviceOutcomes;
+  assign(
+    actor: Principal,
+    names: readonly string[],
+    customer: string | undefined,
+    hasNoHistory?: boolean,
+  ): DeviceOutcomes;
+  /** Defined from a restore until {@link settle}. Meanwhile the device cannot connect, and `{device}` skips it. */
+  laterChangeOf(name: string): LaterChange | undefined;
+  /** The devices that have a {@link LaterChange}. */
+  unsettled(): string[];
+  settle(names: readonly string[]): Promise<SecurityError | undefined>;
   confirm(actor: Principal): Promise<SecurityError | undefined>;
 }
 

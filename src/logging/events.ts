@@ -221,6 +221,10 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'sink-paused': 'A sink is paused. It sends nothing until `polylog sinks resume`.',
     'sink-record-rejected':
       "A sink's target rejected a record permanently. It was written to the dead-letter topic, or remembered for `polylog sinks redrive`.",
+    'restored-device-unassigned':
+      "A restore brought back history that a device's customer must not see. Assign it again with `--erase` or `--keep-history`.",
+    'restored-move-waits':
+      'The moves that followed a restored point cannot be repeated yet. The hub tries again.',
     'erasure-done': 'The messages of erased devices are gone from every replica.',
     'backlog-given-up':
       'Space was short, so records past their retention were deleted before a bridge or sink had forwarded them.',

@@ -3,9 +3,12 @@
 //
 //   security/ledger/KIND/NAME        {"atMs": 1790000000000, ...}; of two versions of an entry, the later one counts
 //   security/restored/unconfirmed    true after a restore that could not read that copy
+//   security/restored/device-NAME    a `LaterChange` whose effects the restored hub has yet to repeat
 
 export const LEDGER_PREFIX = 'security/ledger/';
 export const RESTORED_PREFIX = 'security/restored/';
+export const ASSIGNMENT_PREFIX = `${LEDGER_PREFIX}assignment/`;
+export const UNSETTLED = 'device-';
 export const UNCONFIRMED = 'unconfirmed';
 export const UNCONFIRMED_KEY = RESTORED_PREFIX + UNCONFIRMED;
 

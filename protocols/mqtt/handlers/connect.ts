@@ -203,6 +203,8 @@ function accept(
   client.authentication.claimClientId(connect.principal);
   if (isBridgeSession(context.options.bridges, clientId) && !isLocalBridge(principal))
     throw badClientId('The client ID is reserved for a bridge of this server');
+  if (context.hub.users.deviceLogins?.customers.laterChangeOf(principal.name) !== undefined)
+    throw unavailableError("The device's move or erasure is being repeated after a restore");
   const previous = context.clients.get(clientId);
   previous?.finishDeparture();
   claimSlot(connect);

@@ -61,7 +61,9 @@ export async function assignDevices(
 
   const interrupted = new Set([...unstarted, ...moving.filter((name) => !cancellations.has(name))]);
   const due = names.filter((name) => !histories.has(name) && !interrupted.has(name));
-  const outcomes = requireSuccess(await customers.assign(actor, due, customer));
+  const outcomes = requireSuccess(
+    await customers.assign(actor, due, customer, customer !== undefined && choice !== 'keep'),
+  );
   await refreshAllNodes(hub);
   const byName = new Map(due.map((name, index) => [name, outcomes[index]!]));
   return names.map((name) => ({
@@ -73,8 +75,8 @@ export async function assignDevices(
 }
 
 /** Leaves out the devices whose commands may still wait. */
-async function cancelCommands(
-  target: AdminTarget,
+export async function cancelCommands(
+  target: Pick<AdminTarget, 'hub' | 'messaging'>,
   names: readonly string[],
 ): Promise<Map<string, Cancelled>> {
   const { hub, messaging } = target;

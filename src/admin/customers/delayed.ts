@@ -19,7 +19,7 @@ export interface DelayedRequest {
 
 /** Returns a number for each name, or undefined if the queue is unavailable or some messages may remain. */
 export async function delayedOfDevices(
-  target: AdminTarget,
+  target: Pick<AdminTarget, 'hub'>,
   request: DelayedRequest,
 ): Promise<number[] | undefined> {
   const { topics, cluster } = target.hub;
@@ -38,7 +38,7 @@ export async function delayedOfDevices(
 }
 
 export async function serveDelayedOfDevices(
-  target: AdminTarget,
+  target: Pick<AdminTarget, 'hub'>,
   { names, action }: DelayedRequest,
 ): Promise<number[] | undefined> {
   const { hub } = target;

@@ -16,7 +16,7 @@ export type History = 'records' | 'retained' | 'delayed' | 'unknown';
 
 /** Leaves out the devices that have no history. A waiting command is a record. */
 export async function findHistory(
-  target: AdminTarget,
+  target: Pick<AdminTarget, 'hub' | 'messaging'>,
   owner: string,
   names: readonly string[],
   scope: HistoryScope,

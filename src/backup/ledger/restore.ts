@@ -1,5 +1,14 @@
 // Brings the ledger of a backup up to date.
-import { LEDGER_PREFIX, UNCONFIRMED_KEY } from '../../security/ledger.ts';
+import type { LaterChange } from '../../../protocols/port/index.ts';
+import { ERASURE_PREFIX } from '../../hub/erasures/records.ts';
+import {
+  ASSIGNMENT_PREFIX,
+  LEDGER_PREFIX,
+  RESTORED_PREFIX,
+  UNCONFIRMED_KEY,
+  UNSETTLED,
+} from '../../security/ledger.ts';
+import type { Assignment } from '../../security/users/devices/assignments.ts';
 import type { BackupDescription } from '../format.ts';
 import type { Repository } from '../points/repository.ts';
 import { TargetError } from '../targets/target.ts';
@@ -32,16 +41,39 @@ export async function applyLedger(
     problem ??
     (ledger.size > 0 && entries.size === 0 ? absence : undefined) ??
     (metadata.some(({ key }) => key === UNCONFIRMED_KEY) ? 'the backup itself was not confirmed' : undefined);
+  const changes = laterChanges(metadata, ledger, entries);
   const appliedCount = mergeInto(ledger, entries);
   if (ledger.size === 0 && doubt === undefined) return { metadata, outcome: undefined };
   return {
     metadata: [
-      ...metadata.filter((entry) => !isLedger(entry) && entry.key !== UNCONFIRMED_KEY),
-      ...Array.from(ledger, ([key, value]) => ({ key, value })),
+      ...metadata.filter((entry) => !isLedger(entry) && !entry.key.startsWith(RESTORED_PREFIX)),
+      ...Array.from([...ledger, ...changes], ([key, value]) => ({ key, value })),
       ...(doubt === undefined ? [] : [{ key: UNCONFIRMED_KEY, value: true }]),
     ],
     outcome: { appliedCount, doubt },
   };
+}
+
+/** The entries for the devices whose later moves and erasures the hub must repeat, and those that the point still had. */
+function laterChanges(metadata: Metadata, point: Ledger, copy: Ledger): Map<string, LaterChange> {
+  const prefix = RESTORED_PREFIX + UNSETTLED;
+  const changes = new Map(
+    metadata.filter(({ key }) => key.startsWith(prefix)).map(({ key, value }) => [key, value as LaterChange]),
+  );
+  const note = (name: string, change: LaterChange) =>
+    changes.set(prefix + name, { ...changes.get(prefix + name), ...change });
+  for (const [key, value] of copy) {
+    const before: Assignment = point.get(key) ?? { atMs: -1 };
+    if (value.atMs <= before.atMs) continue;
+    if (key.startsWith(ERASURE_PREFIX)) note(key.slice(ERASURE_PREFIX.length), {});
+    if (!key.startsWith(ASSIGNMENT_PREFIX)) continue;
+    const name = key.slice(ASSIGNMENT_PREFIX.length);
+    const { customer, emptyAtMs = -1 }: Assignment = value;
+    if (before.isMoving || (before.customer !== undefined && before.customer !== customer))
+      note(name, { hasLeftCustomer: true });
+    if (customer !== undefined && emptyAtMs > before.atMs) note(name, { hadNoHistory: true });
+  }
+  return changes;
 }
 
 async function readCopy(

@@ -11,7 +11,7 @@ import type { MetaStore } from '../../../storage/index.ts';
 import { StoredMap } from '../stored-map.ts';
 
 /** src/security/ledger.ts describes the ledger. */
-const REQUEST_PREFIX = 'security/ledger/erasure/';
+export const ERASURE_PREFIX = 'security/ledger/erasure/';
 const PROGRESS_PREFIX = 'erasure/device/';
 export const ERASED_TOPIC_PREFIX = 'erasure/topic/';
 /** Counts every name that has ever been erased. */
@@ -48,7 +48,7 @@ export class ErasureRecords {
     const open = <Value>(prefix: string, schema: z.ZodType<Value>) =>
       StoredMap.open({ metaStore, prefix, entriesMax: DEVICES_MAX, parse: (value) => schema.parse(value) });
     return new ErasureRecords(
-      await open(REQUEST_PREFIX, requestSchema),
+      await open(ERASURE_PREFIX, requestSchema),
       await open(PROGRESS_PREFIX, progressSchema),
     );
   }

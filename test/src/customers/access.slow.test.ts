@@ -1,7 +1,7 @@
 import { Kafka, logLevel } from 'kafkajs';
 import { describe, expect, test } from 'vitest';
 import { eventually } from '../../helpers/wait.ts';
-import { MODES, openFleet, startFleet, tokenOf } from './fixture.ts';
+import { MODES, ORIGIN, openFleet, PASSWORD, startFleet, tokenOf } from './fixture.ts';
 
 const devicesIn = (text: unknown) => [...new Set(JSON.stringify(text).match(/\b[ab]-\d+/g))];
 
@@ -82,6 +82,37 @@ describe.each(MODES)('%s', { timeout: 90_000 }, (mode) => {
     const offsets = kafka.fetchTopicOffsets('readings').finally(() => kafka.disconnect());
     await expect(offsets).rejects.toMatchObject({ type: 'TOPIC_AUTHORIZATION_FAILED' });
     expect(fleet.nodes[1].logged.join('\n')).toMatch(/audit-denied.*"user":"acme\/admin"/);
+  });
+
+  test('every node serves a listed origin, and only with a bearer token', async () => {
+    const fleet = await startFleet(mode);
+    const truck = await fleet.device('a-1');
+    await truck.subscribeAsync('commands/a-1/#', { qos: 1 });
+    await truck.publishAsync('readings/a-1', '1', { qos: 1 });
+    const bearer = { authorization: `Bearer ${(await fleet.person('acme')).token}` };
+    const expired = { authorization: `Bearer ${await tokenOf({ org: 'acme', sub: 'ann' }, '-1h')}` };
+    for (const { adminUrl } of new Set(fleet.nodes)) {
+      const send = (path: string, headers: object, body?: object) =>
+        fetch(`${adminUrl}/api/v1/${path}`, {
+          headers: { 'content-type': 'application/json', ...headers },
+          ...(body && { method: 'POST', body: JSON.stringify(body) }),
+        });
+      const login = await send('auth/login', {}, { user: 'admin', password: PASSWORD });
+      const cookie = login.headers.get('set-cookie')!.split(';')[0];
+      for (const [origin, credentials, expected] of [
+        [ORIGIN, bearer, [200, ORIGIN]],
+        [ORIGIN, expired, [401, ORIGIN]],
+        [ORIGIN, { cookie }, [401, ORIGIN]],
+        ['https://other.example', bearer, [403, null]],
+      ] as const) {
+        const headers = { origin, 'sec-fetch-site': 'cross-site', ...credentials };
+        for (const response of [
+          await send('series?filter=readings/%23&from=-1h&step=1h', headers),
+          await send('commands', headers, { to: 'a-1', payload: 'open' }),
+        ])
+          expect([response.status, response.headers.get('access-control-allow-origin')]).toEqual(expected);
+      }
+    }
   });
 
   test('an assignment stops and starts open subscriptions at once', async () => {

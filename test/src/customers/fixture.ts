@@ -12,6 +12,7 @@ import { eventually } from '../../helpers/wait.ts';
 import { captureCommand } from '../cli/run-command.ts';
 
 export const MODES = ['one node', 'replicated', 'shared volume'] as const;
+export const ORIGIN = 'https://app.example';
 export const PASSWORD = 'correct horse battery';
 export type Fleet = Awaited<ReturnType<typeof openFleet>>;
 
@@ -22,9 +23,9 @@ const listener = (name: string) =>
 export const rule = (user: string, allow: string, mqtt: string) =>
   `[[access]]\nuser = "${user}"\nallow = ["${allow}"]\nmqtt = "${mqtt}"\n`;
 
-export const tokenOf = (claims: object): Promise<string> =>
+export const tokenOf = (claims: object, expiry = '1h'): Promise<string> =>
   new SignJWT({ iss: 'idp', aud: 'hub', ...claims })
-    .setExpirationTime('1h')
+    .setExpirationTime(expiry)
     .setProtectedHeader({ alg: 'ES256' })
     .sign(keys.privateKey);
 
@@ -54,13 +55,17 @@ interface FleetOptions {
 
 async function startNodes(mode: (typeof MODES)[number], toml: string, directory: string) {
   if (mode === 'one node') {
-    const text = `server.data_dir = "data"\n${listener('http')}${listener('kafka')}${toml}`;
+    const text = `server.data_dir = "data"\n${listener('http')}origins = ["${ORIGIN}"]\n${listener('kafka')}${toml}`;
     const { broker, logged, port, stop } = await startSecureHub(text, { directory });
     const adminUrl = `http://127.0.0.1:${port('http')}`;
     const node = { broker, logged, adminUrl, mqttPort: port('mqtt'), kafkaPort: port('kafka') };
     return { nodes: [node, node, node], stop, cluster: undefined };
   }
-  const settings = ['listener.http.auth=plain,jwt', ...(mode === 'replicated' ? [] : SHARED_VOLUME_SETTINGS)];
+  const settings = [
+    'listener.http.auth=plain,jwt',
+    `listener.http.origins=${ORIGIN}`,
+    ...(mode === 'replicated' ? [] : SHARED_VOLUME_SETTINGS),
+  ];
   const cluster = await startCluster({ toml: `${AUTH}\n${toml}`, settings });
   return { nodes: cluster.nodes, stop: () => cluster.stop(), cluster };
 }
@@ -107,6 +112,10 @@ export async function openFleet(mode: (typeof MODES)[number], options: FleetOpti
       api('device-logins:add', { devices: names.map((name) => ({ name, password: PASSWORD })), leftovers }),
     device: (name: string, login: IClientOptions = {}) =>
       connect(nodes[0].mqttPort, { clientId: name, username: name, password: PASSWORD, ...login }),
+
+    /** Waits until a restored hub has repeated the later moves and erasures. */
+    settled: () =>
+      eventually(() => expect(nodes[0].broker.hub.users.deviceLogins.customers.unsettled()).toEqual([])),
 
     async customers(): Promise<Record<string, string>> {
       const { items } = (await api('device-logins')).body;

@@ -1,16 +1,18 @@
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import mqtt from 'mqtt';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { readLedger } from '../../../src/backup/ledger/objects.ts';
 import { openRepository } from '../../../src/backup/open-repository.ts';
+import { Assignments } from '../../../src/security/users/devices/assignments.ts';
 import { openMetaStore } from '../../../storage/index.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { unpackFixture } from '../../release/data-archive.ts';
 import { startMockS3 } from '../backup/targets/s3-servers.ts';
 import { captureCommand } from '../cli/run-command.ts';
-import { type Fleet, MODES, openFleet, startFleet } from './fixture.ts';
+import { type Fleet, MODES, openFleet, PASSWORD, startFleet } from './fixture.ts';
 
 function newDirectory(): string {
   const { path, remove } = temporaryDirectory();
@@ -39,12 +41,20 @@ async function takePoint(fleet: Fleet): Promise<string> {
   return outcome.id;
 }
 
-async function restore(source: string, toml = '', environment = {}) {
+async function restore(
+  source: string,
+  toml = '',
+  environment = {},
+  whileUnsettled?: (fleet: Fleet) => Promise<void>,
+) {
   const directory = newDirectory();
   const command = `restore ${source.replace(/ |$/, ' data$&')}`;
   const result = await captureCommand(command, '', { workingDirectory: directory, environment });
   expect(result.exitCode, result.err).toBe(0);
-  return { ...result, ...(await openFleet('one node', { directory, toml })) };
+  const fleet = await openFleet('one node', { directory, toml });
+  await whileUnsettled?.(fleet);
+  await fleet.settled();
+  return { ...result, ...fleet };
 }
 
 /** The customers that may read the readings of a-1. */
@@ -88,6 +98,54 @@ test.for(MODES)(
     expect(await (await restore(`${source} --from ${point}`)).customers()).toEqual({ 'a-1': 'borg' });
   },
 );
+
+test.for(['keep-history', 'erase'])(
+  "a restore does not bring back the former customer's commands (--%s)",
+  async (option) => {
+    const { source, toml } = directoryTarget();
+    const fleet = await startFleet('one node', { toml });
+    await (await (await fleet.person('acme')).connect()).publishAsync('commands/a-1', 'old', { qos: 1 });
+    const point = await takePoint(fleet);
+    expect(await fleet.polylog(`devices assign a-1 --customer borg --${option}`)).toMatchObject({
+      exitCode: 0,
+    });
+    await fleet.stop();
+
+    const settle = vi.spyOn(Assignments.prototype, 'settle').mockResolvedValue(undefined);
+    onTestFinished(() => settle.mockRestore());
+    const restored = await restore(`${source} --from ${point}`, '', {}, async (early) => {
+      const login = { clientId: 'a-1', username: 'a-1', password: PASSWORD, reconnectPeriod: 0 };
+      const connecting = mqtt.connectAsync(`mqtt://127.0.0.1:${early.nodes[0].mqttPort}`, login, false);
+      await expect(connecting).rejects.toThrow("Couldn't connect");
+      await early.device('b-1');
+      expect(readersOf(early)).toEqual([]);
+      settle.mockRestore();
+    });
+    await eventually(() => expect(readersOf(restored)).toEqual(['borg']));
+    const truck = await restored.device('a-1');
+    await truck.subscribeAsync('commands/a-1/#', { qos: 1 });
+    await (await (await restored.person('borg')).connect()).publishAsync('commands/a-1', 'new', { qos: 1 });
+    await truck.receives('commands/a-1 new');
+    expect(truck.received).toEqual(['commands/a-1 new']);
+  },
+);
+
+test('a restore does not show a new customer the history that was deleted before its assignment', async () => {
+  const { source, toml } = directoryTarget();
+  const fleet = await startFleet('one node', { toml });
+  await (await fleet.device('admin')).publishAsync('readings/a-1', 'old', { qos: 1 });
+  const point = await takePoint(fleet);
+  for (const partition of fleet.nodes[0].broker.hub.topics.get('readings')!.partitions)
+    await partition.deleteRecords(partition.highWatermark);
+  await move(fleet);
+  await fleet.stop();
+
+  const restored = await restore(`${source} --from ${point}`);
+  expect(readersOf(restored)).toEqual([]);
+  expect(restored.nodes[0].logged.join('\n')).toMatch(/restored-device-unassigned.*a-1/);
+  await restored.polylog('devices assign a-1 --customer borg --erase');
+  expect(readersOf(restored)).toEqual(['borg']);
+});
 
 test('a restore from an encrypted bucket applies a later move', async () => {
   const { endpoint, accessKeyId, secretAccessKey } = await startMockS3();

@@ -130,6 +130,7 @@ test.for(MODES)('no restore brings erased records back (%s)', { timeout: 240_000
     const restored = await openFleet('one node', { directory, toml: TOML + backup });
     expect(await erasureOf(restored)).toBeDefined();
     await untilDone(restored);
+    await restored.settled();
     expect((await restored.customers())['a-1']).toBe('borg');
     expect(await filesWithSecrets(directory)).toEqual([]);
     return restored;

@@ -1,14 +1,12 @@
 // The customer of each device. An entry is written only together with its device's user, which orders the changes.
 
 import * as z from 'zod';
-import type { SecurityError } from '../../../../protocols/port/index.ts';
+import type { LaterChange, SecurityError } from '../../../../protocols/port/index.ts';
 import type { Clock } from '../../../../storage/index.ts';
 import { ErasureRecords } from '../../../hub/erasures/records.ts';
 import { type Put, StoredMap } from '../../../hub/stored-map.ts';
-import { LEDGER_PREFIX, nextVersionMs, RESTORED_PREFIX, UNCONFIRMED } from '../../ledger.ts';
+import { ASSIGNMENT_PREFIX, nextVersionMs, RESTORED_PREFIX, UNCONFIRMED, UNSETTLED } from '../../ledger.ts';
 import type { DeviceOwners, SecurityContext } from '../../service.ts';
-
-const PREFIX = `${LEDGER_PREFIX}assignment/`;
 
 const assignmentSchema = z.object({
   atMs: z.number(),
@@ -16,9 +14,11 @@ const assignmentSchema = z.object({
   customer: z.string().optional(),
   /** The former customer's commands may still wait. */
   isMoving: z.literal(true).optional(),
+  /** The `atMs` of the last assignment that handed over no history. */
+  emptyAtMs: z.number().optional(),
 });
 
-type Assignment = z.output<typeof assignmentSchema>;
+export type Assignment = z.output<typeof assignmentSchema>;
 
 export class Assignments implements DeviceOwners {
   readonly #stored: StoredMap<Assignment>;
@@ -42,7 +42,7 @@ export class Assignments implements DeviceOwners {
   static async open({ metaStore, clock }: SecurityContext): Promise<Assignments> {
     const open = <Value>(prefix: string, parse: (value: unknown) => Value) =>
       StoredMap.open({ metaStore, prefix, entriesMax: Number.POSITIVE_INFINITY, parse });
-    const stored = await open(PREFIX, (value) => assignmentSchema.parse(value));
+    const stored = await open(ASSIGNMENT_PREFIX, (value) => assignmentSchema.parse(value));
     const restored = await open(RESTORED_PREFIX, (value) => value).catch((error: unknown) => {
       stored.close();
       throw error;
@@ -60,9 +60,23 @@ export class Assignments implements DeviceOwners {
 
   /** A pending erasure hides a device, because its records stay readable until their segments are rewritten. */
   ownerOf(device: string): string | undefined {
-    return this.isConfirmed && !this.#erasures.pending.has(device)
+    return this.isConfirmed && !this.#erasures.pending.has(device) && !this.laterChangeOf(device)
       ? this.entries.get(device)?.customer
       : undefined;
+  }
+
+  laterChangeOf(device: string): LaterChange | undefined {
+    const { entries } = this.#restored;
+    return entries.size === 0 ? undefined : (entries.get(UNSETTLED + device) as LaterChange | undefined);
+  }
+
+  unsettled(): string[] {
+    const keys = [...this.#restored.entries.keys()];
+    return keys.flatMap((key) => (key.startsWith(UNSETTLED) ? key.slice(UNSETTLED.length) : []));
+  }
+
+  settle(devices: readonly string[]): Promise<SecurityError | undefined> {
+    return this.#restored.update(() => new Map(devices.map((device) => [UNSETTLED + device, undefined])));
   }
 
   onChange(listener: () => void): void {
@@ -72,8 +86,9 @@ export class Assignments implements DeviceOwners {
   }
 
   /** The write for a transaction that also writes the device's user. */
-  put(device: string, state: Omit<Assignment, 'atMs'>): Put {
-    return this.#stored.put(device, this.#next(device, state));
+  put(device: string, state: Omit<Assignment, 'atMs'>, hasNoHistory = false): Put {
+    const next = this.#next(device, state);
+    return this.#stored.put(device, hasNoHistory ? { ...next, emptyAtMs: next.atMs } : next);
   }
 
   /** The writes for the transaction that removes the device. */
@@ -97,6 +112,7 @@ export class Assignments implements DeviceOwners {
   }
 
   #next(device: string, state: Omit<Assignment, 'atMs'>): Assignment {
-    return { ...state, atMs: nextVersionMs(this.entries.get(device), this.#clock.now()) };
+    const previous = this.entries.get(device);
+    return { ...state, emptyAtMs: previous?.emptyAtMs, atMs: nextVersionMs(previous, this.#clock.now()) };
   }
 }

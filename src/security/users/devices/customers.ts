@@ -3,6 +3,7 @@ import type {
   DeviceCustomers,
   DeviceOutcome,
   DeviceOutcomes,
+  LaterChange,
   Principal,
   SecurityError,
 } from '../../../../protocols/port/index.ts';
@@ -45,7 +46,12 @@ export class HubDeviceCustomers implements DeviceCustomers {
     });
   }
 
-  async assign(actor: Principal, names: readonly string[], customer: string | undefined): DeviceOutcomes {
+  async assign(
+    actor: Principal,
+    names: readonly string[],
+    customer: string | undefined,
+    hasNoHistory = false,
+  ): DeviceOutcomes {
     const { entries } = this.#assignments;
     const newCount = customer === undefined ? 0 : names.filter((name) => !entries.has(name)).length;
     if (newCount > 0) {
@@ -57,11 +63,23 @@ export class HubDeviceCustomers implements DeviceCustomers {
       if (this.of(name) === customer && !this.isMoving(name)) return 'unchanged';
       if (this.of(name) !== undefined) return 'interrupted';
       return {
-        alongside: () => [this.#assignments.put(name, { customer })],
+        alongside: () => [this.#assignments.put(name, { customer }, hasNoHistory)],
         action: 'device-assigned',
         details: { customer: customer ?? null },
       };
     });
+  }
+
+  laterChangeOf(name: string): LaterChange | undefined {
+    return this.#assignments.laterChangeOf(name);
+  }
+
+  unsettled(): string[] {
+    return this.#assignments.unsettled();
+  }
+
+  settle(names: readonly string[]): Promise<SecurityError | undefined> {
+    return this.#assignments.settle(names);
   }
 
   async confirm(actor: Principal): Promise<SecurityError | undefined> {
