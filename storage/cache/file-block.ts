@@ -122,6 +122,13 @@ export class FileBlock {
     return end;
   }
 
+  /** Unverified length of the incomplete batch at the end, or 0 if the block does not include its frame. */
+  get incompleteBatchBytes(): number {
+    const at = this.completeBytes;
+    const hasFrame = this.length - at >= BATCH_FRAME_BYTES && looksLikeBatch(this.#view, at);
+    return hasFrame ? batchByteLengthAt(this.#view, at) : 0;
+  }
+
   /**
    * Returns the valid batches from `start` that lie below `upToOffset` and fit in `maxBytes`. The first must be valid
    * and is always included. Stops before a corrupt batch, which the next read reports.

@@ -149,10 +149,13 @@ export class ReadAhead {
     const { segment, position } = block;
     block.retain();
     this.#add({ segment, position, byteLength: block.bytes.length, block, loading: undefined });
-    this.prefetch(segment, position + block.completeBytes);
+    this.prefetchAfter(block);
   }
 
-  prefetch(segment: Segment, position: number): void {
+  prefetchAfter({ segment, position: start, completeBytes, incompleteBatchBytes }: FileBlock): void {
+    // A block without a complete batch would be dropped.
+    if (incompleteBatchBytes > READ_AHEAD_BLOCK_BYTES) return;
+    const position = start + completeBytes;
     if (position >= segment.flushedBytes || segment.isRemoved || this.#find(segment, position) !== undefined)
       return;
     if (!this.#budget.canStartRead || !this.ensureCapacity()) return;

@@ -404,7 +404,7 @@ export class LogReader {
       if (block !== undefined) {
         if (segment.isRemoved) return releaseAndReturn(block, 'segment-removed');
         // Prefetch first, so that the I/O overlaps checksum verification.
-        this.#readAhead?.prefetch(segment, block.position + block.completeBytes);
+        this.#readAhead?.prefetchAfter(block);
         return this.#takeRange(
           block,
           cachedStart.position - block.position,

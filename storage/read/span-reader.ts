@@ -2,9 +2,20 @@
 // stops before a batch that it cannot read or verify, and the log's own read of that batch handles the damage.
 
 import type { FileSpan, RecordRange, SpanProgress, SpanSource } from '../base/log-types.ts';
-import { batchByteLengthAt, batchLastOffsetAt, isWholeBatch, verifyBatch, viewOf } from '../format/frame.ts';
+import {
+  BATCH_FRAME_BYTES,
+  batchByteLengthAt,
+  batchLastOffsetAt,
+  isWholeBatch,
+  looksLikeBatch,
+  verifyBatch,
+  viewOf,
+} from '../format/frame.ts';
 import { transactionalSpan } from '../indexes/aborted-transactions.ts';
 import { openSpanFile, type SpanFile } from './span-file.ts';
+
+/** From this size on, a read of a batch's frame costs far less than a wasted read of half the batch. */
+const LARGE_BATCH_BYTES = 64 * 1024;
 
 export class SpanReader implements SpanSource {
   readonly #span: FileSpan;
@@ -49,11 +60,28 @@ export class SpanReader implements SpanSource {
   /** Returns the number of bytes read, or 0 on an error. */
   #read(bytes: Buffer, start: number): number {
     const { position } = this.progress;
-    const length = Math.min(bytes.length - start, this.#span.endPosition - position);
+    const lengthMax = Math.min(bytes.length - start, this.#span.endPosition - position);
     try {
-      return this.#file(bytes, start, length, position);
+      const length =
+        this.#span.blocks === undefined ? this.#usefulLength(bytes, start, lengthMax) : lengthMax;
+      return length === 0 ? 0 : this.#file(bytes, start, length, position);
     } catch {
       return 0;
     }
+  }
+
+  /** Leaves out a large batch that would be incomplete, and so be read twice. Overwrites `bytes` at `start`. */
+  #usefulLength(bytes: Buffer, start: number, lengthMax: number): number {
+    const view = viewOf(bytes);
+    let length = 0;
+    while (length + BATCH_FRAME_BYTES <= lengthMax) {
+      const count = this.#file(bytes, start, BATCH_FRAME_BYTES, this.progress.position + length);
+      if (count < BATCH_FRAME_BYTES || !looksLikeBatch(view, start)) break;
+      const batchBytes = batchByteLengthAt(view, start);
+      if (length + batchBytes > lengthMax) break;
+      if (batchBytes < LARGE_BATCH_BYTES) return lengthMax;
+      length += batchBytes;
+    }
+    return length;
   }
 }

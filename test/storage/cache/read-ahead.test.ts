@@ -142,6 +142,14 @@ describe('a sequential reader', () => {
     expect(files.bytesRead - before).toBeLessThan(1.3 * partition.byteSize);
   });
 
+  it('does not prefetch a batch that is larger than a block', async () => {
+    const { store, partition } = await openLog(0);
+    const values = [...'abcde'].map((letter) => letter.repeat(600_000));
+    for (const value of values) await append(partition, [record(value)]).flushed;
+    expect(await readThrough(partition, 0, 1 << 20)).toEqual(values);
+    expect(store.counters.readAheads).toBe(0);
+  });
+
   it('is not inferred from lookups by time, which take one read each', async () => {
     const { store, partition, pausable } = await openLog(0);
     const lengths = Array.from({ length: 60 }, (_, index) => [30_000, 900, 20_000][index % 3]!);

@@ -19,6 +19,7 @@ import { encodeBatches } from '../../../../protocols/kafka/records/record-mappin
 import type { BatchOptions, Partition, RecordRange } from '../../../../protocols/port/index.ts';
 import { automaticFetchThreads } from '../../../../src/config/kafka-schema.ts';
 import { startWorker } from '../../../../storage/base/start-worker.ts';
+import { BATCH_FRAME_BYTES } from '../../../../storage/format/frame.ts';
 import { BatchCursor, SpanReader } from '../../../../storage/read/index.ts';
 import { SkippingClock } from '../../../helpers/clocks.ts';
 import { openKafka, openTestKafka } from '../kafka-fixture.ts';
@@ -193,6 +194,25 @@ test('a thread decompresses a backlog, and leaves a damaged block to the main th
   });
   expect(progress!.nextOffset).toBeGreaterThan(RECORDS * 0.4);
   expect(progress!.nextOffset).toBeLessThan(RECORDS * 0.6);
+});
+
+test.each([
+  { batchRecords: 50, fitting: 2 },
+  { batchRecords: 150, fitting: 0 },
+])('a span read leaves out a large batch that does not fit: %o', async ({ batchRecords, fitting }) => {
+  const { partition } = await openBacklog({
+    fill: (target) => Promise.all([0, 1, 2].map((batch) => appendBatch(target, batch, {}, batchRecords))),
+  });
+  const untouched = 0xaa;
+  const buffer = Buffer.alloc(FETCH_BYTES, untouched);
+  const progress = await partition.readInThread({ offset: 0, upTo: 'highWatermark' }, async (span) => {
+    const reader = new SpanReader(span);
+    reader.next(buffer, 0);
+    return reader.progress;
+  });
+  expect(progress!.nextOffset).toBe(fitting * batchRecords);
+  const readBytes = buffer.findLastIndex((byte) => byte !== untouched) + 1;
+  expect(readBytes).toBeLessThanOrEqual(Math.max(progress!.position, BATCH_FRAME_BYTES));
 });
 
 test('a span is encoded to the same bytes as ordinary reads of its batches', async () => {
