@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { StoredPrincipals } from '../protocols/access/principals.ts';
 import { guardHooks } from '../protocols/mqtt/guarded-hooks.ts';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
-import { memoryLimits } from '../protocols/mqtt/limits/memory-limits.ts';
+import { memoryLimits } from '../protocols/mqtt/wire/limits/memory-limits.ts';
 import type { Logger } from '../protocols/port/index.ts';
 import { startWorker } from '../storage/base/start-worker.ts';
 import { timers } from '../storage/base/timers.ts';
@@ -187,7 +187,7 @@ const services = ({
 
 export async function importStoredPrincipals(): Promise<StoredPrincipals[]> {
   const modules = [
-    await import('../protocols/mqtt/state-records/record-users.ts'),
+    await import('../protocols/mqtt/sessions/state-records/record-users.ts'),
     await import('./features/delayed/records.ts'),
     await import('./features/queues/state-records.ts'),
   ];

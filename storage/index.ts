@@ -22,6 +22,7 @@ export { ArrivalClock } from './clock/arrival-clock.ts';
 export { loadGuardedClock } from './clock/clock-file.ts';
 export type { CompactionFailure } from './compaction/compaction.ts';
 export { type LogErasure, uncheckedSegments } from './compaction/erasure.ts';
+export type { MergeFailure } from './compaction/merging.ts';
 export {
   errorCodeOf,
   isOutOfDescriptors,
@@ -62,7 +63,6 @@ export type { LogDirs } from './log-dirs/log-dirs.ts';
 export type { PartitionHost } from './log-dirs/partition-mover.ts';
 export type { PartitionName } from './log-dirs/placement-file.ts';
 export type { BufferUse, LogStore } from './log-store.ts';
-export type { MergeFailure } from './merging/merging.ts';
 export { openLogStore } from './open-store.ts';
 export type { PartitionLog } from './partition/partition-log.ts';
 export { sequenceAfter } from './producers/producer-state.ts';

@@ -4,6 +4,7 @@ import { CoalescedWork } from './base/coalesced-work.ts';
 import type { Timer } from './base/environment.ts';
 import { Compaction, type CompactionFailure, type CompactionOptions } from './compaction/compaction.ts';
 import { Eraser } from './compaction/erasure.ts';
+import { type MergeFailure, Merging } from './compaction/merging.ts';
 import { Compression } from './compression/compression.ts';
 import {
   COMPACTION_LAG_CHECKS,
@@ -13,7 +14,6 @@ import {
 } from './limits.ts';
 import type { LogDir } from './log-dirs/log-dir.ts';
 import { Maintenance } from './maintenance.ts';
-import { type MergeFailure, Merging } from './merging/merging.ts';
 import type { PartitionLog } from './partition/partition-log.ts';
 import { DamageExpiry } from './repair/damage-expiry.ts';
 import { Scrubber, type ScrubOptions, type ScrubStatus } from './repair/scrubber.ts';

@@ -10,13 +10,16 @@ import { describe, expect, it } from 'vitest';
 const LAYERS = {
   '': 'test src protocols storage',
   'storage/':
-    'import backup inspect replica repair volume log-dirs state merging compression compaction partition recovery read write journal producers indexes cache segments compressed leveldb clock files format base',
+    'import backup inspect replica repair volume log-dirs state compression compaction partition recovery read write journal producers indexes cache segments zstd-files leveldb clock files format base',
   'protocols/': 'kafka mqtt writes mapping net records access cluster port',
   'protocols/kafka/':
     'client network handlers requests quotas security configs shares fetch groups transactions records messages wire',
-  'protocols/mqtt/':
-    'added admin bridge handlers input transports cluster standalone system security queue share commands retained last persistence devices delivery reader order publish session outcomes events state-records subscriptions output records limits packets',
-  'protocols/mqtt/cluster/': 'shares sessions devices retained',
+  'protocols/mqtt/server/': 'handlers input transports cluster standalone system security',
+  'protocols/mqtt/fleet/': 'added commands devices',
+  'protocols/mqtt/delivery/': 'work-queues share retained last durable dispatch backlog order',
+  'protocols/mqtt/sessions/': 'persistence publish live outcomes events state-records subscriptions',
+  'protocols/mqtt/wire/': 'output records limits packets',
+  'protocols/mqtt/server/cluster/': 'shares sessions devices retained',
   'src/':
     'dashboard testing aedes cli embedded admin series lifecycle erasure cluster import backup security hub topic-index metrics logging config features',
   'src/features/': 'delayed sinks queues schemas',
@@ -56,7 +59,7 @@ const SHARED_WITH_DASHBOARD = [
 ];
 
 const SCHEMA_FORMATS = 'src/features/schemas/formats/';
-const MQTT_MODE_FOLDER = /^protocols\/mqtt\/(standalone|cluster)\//;
+const MQTT_MODE_FOLDER = /^protocols\/mqtt\/server\/(standalone|cluster)\//;
 /** The names that distinguish a single node from a cluster. */
 const MODE_NAME = /\b(multiNode|isClustered|isReplicated|order\.isEnabled)\b/;
 
@@ -67,9 +70,9 @@ const MODE_NAME = /\b(multiNode|isClustered|isReplicated|order\.isEnabled)\b/;
  */
 const WRITERS = {
   'protocols/kafka/handlers/produce.ts': 'topicRules',
-  'protocols/mqtt/handlers/publish.ts': 'checkMessage',
-  'protocols/mqtt/system/direct-publish.ts': 'checkMessage',
-  'protocols/mqtt/system/delayed-publish.ts': 'checkMessage',
+  'protocols/mqtt/server/handlers/publish.ts': 'checkMessage',
+  'protocols/mqtt/server/system/direct-publish.ts': 'checkMessage',
+  'protocols/mqtt/server/system/delayed-publish.ts': 'checkMessage',
   'src/features/delayed/kafka-target.ts': 'checkRecord',
   'src/admin/records/append.ts': 'checkRecord',
   'protocols/writes/side-copy.ts': 'checkRecord',
@@ -79,14 +82,21 @@ const WRITER_PARTS = {
   'protocols/writes/plain-record.ts': {},
   'protocols/records/delay-topic.ts': {},
   'protocols/kafka/records/record-mapping.ts': {},
-  'protocols/mqtt/records/publish-record-writer.ts': {},
-  'protocols/mqtt/publish/publish.ts': { 'Publish.read': ['protocols/mqtt/handlers/publish.ts'] },
+  'protocols/mqtt/wire/records/publish-record-writer.ts': {},
+  'protocols/mqtt/sessions/publish/publish.ts': {
+    'Publish.read': ['protocols/mqtt/server/handlers/publish.ts'],
+  },
   'protocols/kafka/records/delayed-records.ts': {
     writeDelayedRecords: ['protocols/kafka/handlers/produce.ts'],
   },
-  'protocols/mqtt/events/event-record.ts': { appendEvent: ['protocols/mqtt/events/event-topic.ts'] },
-  'protocols/mqtt/retained/retained-messages.ts': {
-    'retained.append': ['protocols/mqtt/handlers/publish.ts', 'protocols/mqtt/system/direct-publish.ts'],
+  'protocols/mqtt/sessions/events/event-record.ts': {
+    appendEvent: ['protocols/mqtt/sessions/events/event-topic.ts'],
+  },
+  'protocols/mqtt/delivery/retained/retained-messages.ts': {
+    'retained.append': [
+      'protocols/mqtt/server/handlers/publish.ts',
+      'protocols/mqtt/server/system/direct-publish.ts',
+    ],
   },
 };
 /** The port and its implementation, which forward records and write the internal topics. */
@@ -101,7 +111,7 @@ const RULE_INPUTS =
 const TOPIC_HEADER_NAME = /['"`]mqtt\.topic['"`](?! header|\.)|\bATTRIBUTE\.TOPIC\b|\bnew RoutingHeaders\b/;
 /** These write, print or drop the attribute or header, and never route by it. */
 const TOPIC_ATTRIBUTE_USERS = [
-  'protocols/mqtt/records/record-mapping.ts',
+  'protocols/mqtt/wire/records/record-mapping.ts',
   'src/admin/records/json.ts',
   'src/dashboard/publish/kafka-editor.tsx',
   'src/features/sinks/writers/postgres-rows.ts',
@@ -208,10 +218,10 @@ describe('the source', () => {
 
   it('does not test the mode in the MQTT handlers or connection', () => {
     const files = [...graph.keys()].filter((file) =>
-      /^protocols\/mqtt\/(handlers\/|connection\.ts)/.test(file),
+      /^protocols\/mqtt\/(server\/handlers\/|connection\.ts)/.test(file),
     );
     expect(files).toContain('protocols/mqtt/connection.ts');
-    expect(files).toContain('protocols/mqtt/handlers/connect.ts');
+    expect(files).toContain('protocols/mqtt/server/handlers/connect.ts');
     expect(files.filter((file) => MODE_NAME.test(readFileSync(file, 'utf8')))).toEqual([]);
   });
 
@@ -262,10 +272,10 @@ describe('the checks', () => {
     ['storage/unlisted/a.ts', 'storage/write/b.ts'],
     ['storage/base/a.ts', 'storage/errors.ts'],
     ['protocols/kafka/a.ts', 'protocols/mqtt/b.ts'],
-    ['protocols/mqtt/handlers/a.ts', 'protocols/mqtt/cluster/sessions/b.ts'],
-    ['protocols/mqtt/client.ts', 'protocols/mqtt/standalone/b.ts'],
-    ['protocols/mqtt/cluster/a.ts', 'protocols/mqtt/standalone/b.ts'],
-    ['protocols/mqtt/standalone/a.ts', 'protocols/mqtt/cluster/b.ts'],
+    ['protocols/mqtt/server/handlers/a.ts', 'protocols/mqtt/server/cluster/sessions/b.ts'],
+    ['protocols/mqtt/client.ts', 'protocols/mqtt/server/standalone/b.ts'],
+    ['protocols/mqtt/server/cluster/a.ts', 'protocols/mqtt/server/standalone/b.ts'],
+    ['protocols/mqtt/server/standalone/a.ts', 'protocols/mqtt/server/cluster/b.ts'],
     ['protocols/kafka/a.ts', 'storage/index.ts'],
     ['src/hub/a.ts', 'storage/segments/b.ts'],
     ['src/hub/a.ts', 'protocols/kafka/b.ts'],

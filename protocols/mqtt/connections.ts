@@ -5,8 +5,8 @@ import { timers } from '../../storage/base/timers.ts';
 import type { AffectedClients } from '../port/index.ts';
 import type { Context } from './client.ts';
 import { Connection, type ConnectionHost } from './connection.ts';
-import { FlushQueue, OutputBuffers } from './output/output.ts';
-import type { IncomingStream } from './transports/listener.ts';
+import type { IncomingStream } from './server/transports/listener.ts';
+import { FlushQueue, OutputBuffers } from './wire/output/output.ts';
 
 /** Ending a whole fleet in one turn would block its own writes, and the timers that watch a shutdown, for seconds. */
 export const ENDS_PER_TURN = 128;

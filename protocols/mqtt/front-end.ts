@@ -17,71 +17,71 @@ import type {
   Principal,
   Timer,
 } from '../port/index.ts';
-import { AddedDevices } from './added/added-devices.ts';
-import { clearStatus } from './added/clear-status.ts';
+import { clearStatus } from './admin/clear-status.ts';
 import { createMqttAdmin } from './admin/mqtt-admin.ts';
 import { Bridges } from './bridge/bridges.ts';
 import type { Client, Context } from './client.ts';
-import type { ClusterSessions } from './cluster/sessions/cluster-sessions.ts';
-import { storedCommandTopics } from './commands/command-filters.ts';
-import { Forecasts } from './commands/forecast.ts';
-import { RecentDevices } from './commands/recent-devices.ts';
-import { StoredQueues } from './commands/stored-queues.ts';
 import { Connections } from './connections.ts';
 import type { MqttCounters } from './counters.ts';
 import { newCounters } from './counters.ts';
-import { Dispatchers } from './delivery/dispatchers.ts';
-import { Devices } from './devices/devices.ts';
-import type { DeviceDirectory } from './devices/directory.ts';
+import { RecordReader } from './delivery/backlog/record-reader.ts';
+import { Dispatchers } from './delivery/dispatch/dispatchers.ts';
+import { EndedSessions } from './delivery/durable/ended-sessions.ts';
+import { LastValues } from './delivery/last/last-values.ts';
+import { PublishOrder } from './delivery/order/publish-order.ts';
+import type { IndexingOptions, RetainedIndexing } from './delivery/retained/indexing.ts';
+import { RetainedCopies } from './delivery/retained/retained-copies.ts';
+import { RetainedMessages } from './delivery/retained/retained-messages.ts';
+import { RetainedStandIns } from './delivery/retained/retained-stand-ins.ts';
+import type { Shares, SharesOptions } from './delivery/share/shares.ts';
+import { createQueueFilters } from './delivery/work-queues/queue-filters.ts';
+import { QueueSubscriptions } from './delivery/work-queues/queue-subscriptions.ts';
+import { AddedDevices } from './fleet/added/added-devices.ts';
+import { storedCommandTopics } from './fleet/commands/command-filters.ts';
+import { Forecasts } from './fleet/commands/forecast.ts';
+import { RecentDevices } from './fleet/commands/recent-devices.ts';
+import { StoredQueues } from './fleet/commands/stored-queues.ts';
+import { Devices } from './fleet/devices/devices.ts';
+import type { DeviceDirectory } from './fleet/devices/directory.ts';
 import type { Hooks } from './hooks.ts';
 import { ALLOW_ALL } from './hooks.ts';
-import { InputLosses } from './input/input-losses.ts';
-import { SlowPackets } from './input/slow-packets.ts';
-import { LastValues } from './last/last-values.ts';
-import { AdmissionProbe } from './limits/admission-probe.ts';
-import { Arrivals } from './limits/arrivals.ts';
-import { InputBudget } from './limits/input-budget.ts';
-import { LoginRuleLimits } from './limits/login-rule-limits.ts';
-import { OutputBudget } from './limits/output-budget.ts';
-import { RefusalPacer } from './limits/refusal-pacer.ts';
-import { WillLimits } from './limits/will-limits.ts';
 import { collectCounters, collectGauges } from './metrics.ts';
 import type { MqttOptions } from './options.ts';
 import { DEFAULT_OPTIONS } from './options.ts';
-import { PublishOrder } from './order/publish-order.ts';
-import { AddressWatch } from './outcomes/address-watch.ts';
-import { Outcomes } from './outcomes/outcomes.ts';
-import { EndedSessions } from './persistence/ended-sessions.ts';
-import type { SessionsOptions } from './persistence/sessions.ts';
-import { SubscriptionLimits } from './persistence/subscription-limits.ts';
-import { DeviceClocks } from './publish/device-clocks.ts';
-import { UnstoredBytes } from './publish/publish-flow.ts';
-import { Routes, reroute } from './publish/routes.ts';
-import { createQueueFilters } from './queue/queue-filters.ts';
-import { QueueSubscriptions } from './queue/queue-subscriptions.ts';
-import { RecordReader } from './reader/record-reader.ts';
-import type { IndexingOptions, RetainedIndexing } from './retained/indexing.ts';
-import { RetainedCopies } from './retained/retained-copies.ts';
-import { RetainedMessages } from './retained/retained-messages.ts';
-import { RetainedStandIns } from './retained/retained-stand-ins.ts';
-import type { Session, SessionSubscription } from './session/session.ts';
-import type { Shares, SharesOptions } from './share/shares.ts';
-import { LocalDirectory } from './standalone/local-directory.ts';
-import { LocalSessions } from './standalone/local-sessions.ts';
-import { LocalShares } from './standalone/local-shares.ts';
-import { RetainedTailers } from './standalone/retained-tailers.ts';
-import type { Wills } from './standalone/wills.ts';
-import { NEVER_EXPIRES } from './state-records/session-records.ts';
-import { filterByCustomer } from './subscriptions/customer-filter.ts';
-import { MatchCache } from './subscriptions/deliveries.ts';
-import { RecordTopics } from './subscriptions/record-topic.ts';
-import { SubscriptionTree } from './subscriptions/subscription-tree.ts';
-import { subscribeLocally } from './system/local-subscription.ts';
-import { SysTopics } from './system/sys-topics.ts';
-import type { WillContext } from './system/will.ts';
-import type { IncomingStream } from './transports/listener.ts';
-import { MqttListener } from './transports/listener.ts';
-import { PortGate } from './transports/port-gate.ts';
+import type { ClusterSessions } from './server/cluster/sessions/cluster-sessions.ts';
+import { InputLosses } from './server/input/input-losses.ts';
+import { SlowPackets } from './server/input/slow-packets.ts';
+import type { SessionsOptions } from './server/sessions.ts';
+import { LocalDirectory } from './server/standalone/local-directory.ts';
+import { LocalSessions } from './server/standalone/local-sessions.ts';
+import { LocalShares } from './server/standalone/local-shares.ts';
+import { RetainedTailers } from './server/standalone/retained-tailers.ts';
+import type { Wills } from './server/standalone/wills.ts';
+import { subscribeLocally } from './server/system/local-subscription.ts';
+import { SysTopics } from './server/system/sys-topics.ts';
+import type { WillContext } from './server/system/will.ts';
+import type { IncomingStream } from './server/transports/listener.ts';
+import { MqttListener } from './server/transports/listener.ts';
+import { PortGate } from './server/transports/port-gate.ts';
+import type { Session, SessionSubscription } from './sessions/live/session.ts';
+import { AddressWatch } from './sessions/outcomes/address-watch.ts';
+import { Outcomes } from './sessions/outcomes/outcomes.ts';
+import { SubscriptionLimits } from './sessions/persistence/subscription-limits.ts';
+import { DeviceClocks } from './sessions/publish/device-clocks.ts';
+import { UnstoredBytes } from './sessions/publish/publish-flow.ts';
+import { Routes, reroute } from './sessions/publish/routes.ts';
+import { NEVER_EXPIRES } from './sessions/state-records/session-records.ts';
+import { filterByCustomer } from './sessions/subscriptions/customer-filter.ts';
+import { MatchCache } from './sessions/subscriptions/deliveries.ts';
+import { RecordTopics } from './sessions/subscriptions/record-topic.ts';
+import { SubscriptionTree } from './sessions/subscriptions/subscription-tree.ts';
+import { AdmissionProbe } from './wire/limits/admission-probe.ts';
+import { Arrivals } from './wire/limits/arrivals.ts';
+import { InputBudget } from './wire/limits/input-budget.ts';
+import { LoginRuleLimits } from './wire/limits/login-rule-limits.ts';
+import { OutputBudget } from './wire/limits/output-budget.ts';
+import { RefusalPacer } from './wire/limits/refusal-pacer.ts';
+import { WillLimits } from './wire/limits/will-limits.ts';
 
 export interface MqttFrontEnd extends FrontEnd {
   /** Applies new options. Connected clients keep the higher limits that their CONNACK announced. */
@@ -524,7 +524,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
 async function openIndexing(options: IndexingOptions): Promise<RetainedIndexing> {
   const { multiNode } = options.hub.cluster;
   if (multiNode === undefined) return new RetainedTailers(options);
-  const { ClusterIndexing } = await import('./cluster/retained/cluster-indexing.ts');
+  const { ClusterIndexing } = await import('./server/cluster/retained/cluster-indexing.ts');
   return new ClusterIndexing(multiNode, options);
 }
 
@@ -534,7 +534,7 @@ async function openSessions(
 ): Promise<LocalSessions | ClusterSessions> {
   const { multiNode } = options.hub.cluster;
   if (multiNode === undefined) return LocalSessions.open(options, willContext);
-  const { ClusterSessions } = await import('./cluster/sessions/cluster-sessions.ts');
+  const { ClusterSessions } = await import('./server/cluster/sessions/cluster-sessions.ts');
   return ClusterSessions.open(multiNode, options, willContext);
 }
 
@@ -547,7 +547,7 @@ async function openShares(
       { ...options, records: sessions.store.groups, ownerOf: (id) => sessions.store.index.get(id)?.owner },
       (id) => sessions.hasEnded(id),
     );
-  const { ClusterShares } = await import('./cluster/shares/cluster-shares.ts');
+  const { ClusterShares } = await import('./server/cluster/shares/cluster-shares.ts');
   return new ClusterShares(sessions, options);
 }
 
@@ -557,7 +557,7 @@ async function openDirectory(
   { history }: Devices,
 ): Promise<DeviceDirectory> {
   if (sessions instanceof LocalSessions) return new LocalDirectory(history);
-  const { ClusterDirectory } = await import('./cluster/devices/cluster-directory.ts');
+  const { ClusterDirectory } = await import('./server/cluster/devices/cluster-directory.ts');
   return new ClusterDirectory(hub, sessions.multiNode, sessions.table, history);
 }
 

@@ -2,8 +2,8 @@
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Clock, Timer } from '../port/index.ts';
 import { protocolError } from './errors.ts';
-import { type AuthPacket, readAuth } from './packets/auth.ts';
-import { PACKET_TYPE } from './packets/framing.ts';
+import { type AuthPacket, readAuth } from './wire/packets/auth.ts';
+import { PACKET_TYPE } from './wire/packets/framing.ts';
 
 /** Replaces the CONNECT deadline while the client waits for the hub: for a password check, its turn or its session. */
 const EXTENDED_TIMEOUT_MS = 60_000;

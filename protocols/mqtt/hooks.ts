@@ -3,8 +3,8 @@
 //
 // The publish, subscribe and forward hooks are synchronous to preserve message order. Do asynchronous lookups in
 // `preConnect` or `authenticate`.
-import type { ConnectPacket } from './packets/connect.ts';
-import type { QoS } from './packets/publish.ts';
+import type { ConnectPacket } from './wire/packets/connect.ts';
+import type { QoS } from './wire/packets/publish.ts';
 
 /** The CONNECT packet that `preConnect` and `authenticate` receive. */
 export type HookConnect = ConnectPacket;

@@ -1,6 +1,6 @@
 // Keep Alive (section 3.1.2.10): detects clients that have been idle for too long.
 import type { Clock, Timer } from '../port/index.ts';
-import { DownloadWatch, type WatchedOutput } from './output/download-watch.ts';
+import { DownloadWatch, type WatchedOutput } from './wire/output/download-watch.ts';
 
 export interface KeepAliveHost {
   /** The timeout does not fire while the client is receiving a large message. */

@@ -2,7 +2,7 @@
 import type { MetricSink } from '../port/index.ts';
 import type { Context } from './client.ts';
 import { droppedByReason, type MqttCounters } from './counters.ts';
-import { PACKET_TYPE } from './packets/framing.ts';
+import { PACKET_TYPE } from './wire/packets/framing.ts';
 
 const TYPES = Object.entries(PACKET_TYPE).map(([name, type]) => ({ name: name.toLowerCase(), type }));
 

@@ -1,5 +1,5 @@
 import type { BridgeOptions } from '../port/index.ts';
-import { memoryLimits } from './limits/memory-limits.ts';
+import { memoryLimits } from './wire/limits/memory-limits.ts';
 
 export type MqttOptions = Readonly<typeof DEFAULT_OPTIONS>;
 

@@ -1,8 +1,8 @@
 // Snapshots of a running store, and directories restored from them.
 
-export { compress, decompress } from '../compressed/zstd.ts';
 export { topicOfDirectoryName } from '../files/file-names.ts';
 export { TopicLayout } from '../files/topic-layout.ts';
+export { compress, decompress } from '../zstd-files/zstd.ts';
 export { fitGap, intactBatches } from './batches.ts';
 export { readCursorFile, writeCursorFile } from './cursor-file.ts';
 export { describeBatch, type LogPosition, type LogSlice, LogSlices } from './log-slices.ts';

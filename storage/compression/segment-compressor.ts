@@ -6,16 +6,6 @@
 // 4. The segment's journal entries are durably removed, because replay would write them into the compressed file.
 // 5. The file is renamed over the segment. No position changes, so the index and checkpoints stay valid.
 import { join } from 'node:path';
-import { BlockCache } from '../compressed/block-cache.ts';
-import { CompressedFile, readCompressedHeader } from '../compressed/compressed-file.ts';
-import {
-  type CompressedHeader,
-  checksumOf,
-  isValidLayout,
-  type Sizes,
-} from '../compressed/compressed-format.ts';
-import { CompressedWriter } from '../compressed/compressed-writer.ts';
-import { statSegment } from '../compressed/either-form.ts';
 import { StorageError } from '../errors.ts';
 import { convertedFileName, segmentFileName } from '../files/file-names.ts';
 import type { OpenFile } from '../files/file-system.ts';
@@ -27,6 +17,16 @@ import { BatchScan } from '../segments/batch-scan.ts';
 import { reportCorruptBatch, reportMissingRecords, type Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { Throttle } from '../throttle.ts';
+import { BlockCache } from '../zstd-files/block-cache.ts';
+import { CompressedFile, readCompressedHeader } from '../zstd-files/compressed-file.ts';
+import {
+  type CompressedHeader,
+  checksumOf,
+  isValidLayout,
+  type Sizes,
+} from '../zstd-files/compressed-format.ts';
+import { CompressedWriter } from '../zstd-files/compressed-writer.ts';
+import { statSegment } from '../zstd-files/either-form.ts';
 
 interface Job {
   readonly log: CompactedLog;

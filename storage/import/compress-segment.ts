@@ -1,8 +1,9 @@
 // Compresses a finished segment of an import. No step needs to survive a crash, because no hub starts on an unfinished import.
-import { CompressedWriter } from '../compressed/compressed-writer.ts';
+
 import { convertedFileName } from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
 import { STORE_DEFAULTS } from '../store-options.ts';
+import { CompressedWriter } from '../zstd-files/compressed-writer.ts';
 
 const { compressionBlockBytes: blockBytes, compressionSegmentBytesMin } = STORE_DEFAULTS;
 

@@ -6,7 +6,6 @@ import type { RestoreTarget } from '../backup/restore-target.ts';
 import { fileOf } from '../backup/snapshot.ts';
 import { assert } from '../base/assert.ts';
 import { FlushPacer } from '../base/flush-pacer.ts';
-import { decompressedView } from '../compressed/either-form.ts';
 import { StorageError } from '../errors.ts';
 import * as names from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
@@ -19,6 +18,7 @@ import { inspectBatches } from '../inspect/batches.ts';
 import { COMPRESSED_SEGMENT_BYTES_MAX } from '../limits.ts';
 import type { LogConfig } from '../log-config.ts';
 import type { StateRecord } from '../state/state-table.ts';
+import { decompressedView } from '../zstd-files/either-form.ts';
 import { IMPORT_LEADER_EPOCH, ImportEncoder, type ImportedBatch, type ImportedRecords } from './batches.ts';
 import { compressSegment } from './compress-segment.ts';
 

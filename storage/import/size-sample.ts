@@ -1,8 +1,9 @@
 // Predicts the size of an import on disk.
-import { blockCount } from '../compressed/compressed-format.ts';
-import { CompressedWriter } from '../compressed/compressed-writer.ts';
+
 import { emptyBatches } from '../format/empty-batch.ts';
 import { STORE_DEFAULTS } from '../store-options.ts';
+import { blockCount } from '../zstd-files/compressed-format.ts';
+import { CompressedWriter } from '../zstd-files/compressed-writer.ts';
 import { IMPORT_LEADER_EPOCH, ImportEncoder, type ImportedRecords } from './batches.ts';
 
 const { compressionBlockBytes: blockBytes, compressionSegmentBytesMin } = STORE_DEFAULTS;

@@ -1,14 +1,14 @@
 // Decompresses the segments of a stopped node, and then lowers its format version. Each segment is replaced atomically,
 // and the version changes last, so the work can be interrupted and repeated.
 import { join } from 'node:path';
-import type { CompressedHeader } from '../compressed/compressed-format.ts';
-import { statSegment } from '../compressed/either-form.ts';
-import { expandSegment } from '../compressed/expand.ts';
 import { toStorageError } from '../errors.ts';
 import { readNodeIdentity, writeIdentity } from '../files/data-directory.ts';
 import { isCleanedFileName, parseSegmentFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import type { FormatFeature } from '../files/format-features.ts';
+import type { CompressedHeader } from '../zstd-files/compressed-format.ts';
+import { statSegment } from '../zstd-files/either-form.ts';
+import { expandSegment } from '../zstd-files/expand.ts';
 
 export interface CompressedSegment extends Pick<CompressedHeader, 'byteSize' | 'fileBytes' | 'mtimeMs'> {
   readonly path: string;

@@ -1,7 +1,6 @@
 // Decodes the frames of a segment file for `polylog log dump`. 64-bit integers are bigints, so they stay exact.
 
 import { join } from 'node:path';
-import { decompressedView } from '../compressed/either-form.ts';
 import { toStorageError } from '../errors.ts';
 import { parseSegmentFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
@@ -24,6 +23,7 @@ import {
   FRAME_TOTAL_LEN_AT,
   readInt64,
 } from '../format/frame.ts';
+import { decompressedView } from '../zstd-files/either-form.ts';
 import { type InspectedBatch, inspectBatches } from './batches.ts';
 import { batchFrameProblem, type PairListener, RecordFrame } from './frames.ts';
 

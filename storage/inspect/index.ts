@@ -1,7 +1,8 @@
 // The offline tools behind `polylog log`.
-export { statSegment } from '../compressed/either-form.ts';
+
 export { readNodeIdentity } from '../files/data-directory.ts';
 export { logEndOf, readLogEnds, type StoredLogEnds } from '../files/log-ends.ts';
+export { statSegment } from '../zstd-files/either-form.ts';
 export {
   type CompressedSegment,
   decompressLog,

@@ -1,7 +1,6 @@
 // Makes the journal's records available to the offline tools.
 
 import { join } from 'node:path';
-import { decompressedView } from '../compressed/either-form.ts';
 import { errorCodeOf, ignoreMissing, toStorageError } from '../errors.ts';
 import { JOURNAL_DIRECTORY, TOPICS_DIRECTORY } from '../files/file-names.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
@@ -11,6 +10,7 @@ import { planReplay, type UnplacedRun } from '../journal/replay-plan.ts';
 import { readSetAside, removeSetAside, setAside } from '../journal/set-aside.ts';
 import { missingDirectory } from '../log-dirs/log-dir.ts';
 import { StoredPlacement } from '../log-dirs/stored-placement.ts';
+import { decompressedView } from '../zstd-files/either-form.ts';
 
 export interface JournalView {
   /** Shows segment files as they will be after replay. For reading only. */

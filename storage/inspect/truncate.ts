@@ -5,8 +5,6 @@
 
 import { basename, dirname, join } from 'node:path';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
-import { decompressedView } from '../compressed/either-form.ts';
-import { expandSegment } from '../compressed/expand.ts';
 import { StorageError, toStorageError } from '../errors.ts';
 import {
   CHECKPOINT_FILE,
@@ -28,6 +26,8 @@ import { readProducerSnapshot } from '../producers/snapshot.ts';
 import { backUpRange } from '../recovery/tail-recovery.ts';
 import { epochStarts, readLeaderEpochs, writeLeaderEpochs } from '../segments/leader-epochs.ts';
 import { Segment, SegmentList } from '../segments/segment.ts';
+import { decompressedView } from '../zstd-files/either-form.ts';
+import { expandSegment } from '../zstd-files/expand.ts';
 import { inspectBatches, sizeWithoutPreallocation } from './batches.ts';
 import type { CheckedSegment } from './verify-segment.ts';
 

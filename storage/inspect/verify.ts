@@ -2,7 +2,6 @@
 
 import { basename, join } from 'node:path';
 import type { OffsetRange } from '../base/log-types.ts';
-import { decompressedView } from '../compressed/either-form.ts';
 import { toStorageError } from '../errors.ts';
 import {
   COMPACTION_CHECKPOINT_FILE,
@@ -15,6 +14,7 @@ import { BATCH_FRAME_BYTES } from '../format/frame.ts';
 import { recordedStartOffset } from '../recovery/lost-segments.ts';
 import { findSuperseded } from '../recovery/superseded-segments.ts';
 import { laterEpochsOf, readLeaderEpochs } from '../segments/leader-epochs.ts';
+import { decompressedView } from '../zstd-files/either-form.ts';
 import type { Findings, InspectionTotals } from './findings.ts';
 import { checkOrphanedRows, type InspectedIndex, SegmentIndexCheck } from './verify-index.ts';
 import {

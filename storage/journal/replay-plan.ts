@@ -2,8 +2,6 @@
 // or newer than the file, which may since have been compressed, compacted, merged or truncated.
 import { join } from 'node:path';
 import type { OffsetRange } from '../base/log-types.ts';
-import { CompressedFile } from '../compressed/compressed-file.ts';
-import { openSegment } from '../compressed/either-form.ts';
 import { ignoreBadSector, ignoreMissing } from '../errors.ts';
 import { parseSegmentFileName, segmentFileName, TOPICS_DIRECTORY } from '../files/file-names.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
@@ -18,6 +16,8 @@ import {
 } from '../format/frame.ts';
 import { readExtents, wholeFile } from '../segments/extents.ts';
 import { batchEndingAt } from '../segments/last-batch.ts';
+import { CompressedFile } from '../zstd-files/compressed-file.ts';
+import { openSegment } from '../zstd-files/either-form.ts';
 import { type Extent, type JournalTarget, mergeExtents, type SegmentPatch } from './journal-format.ts';
 
 /** Adjacent batches. */

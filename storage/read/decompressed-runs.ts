@@ -5,9 +5,9 @@
 import { readSync } from 'node:fs';
 import { freeBuffer } from '../base/free-buffer.ts';
 import type { FileSpan } from '../base/log-types.ts';
-import { BlockTable, blockCount } from '../compressed/compressed-format.ts';
-import { decompress, decompressSync } from '../compressed/zstd.ts';
 import { DECOMPRESSION_AHEAD_BYTES_MAX } from '../limits.ts';
+import { BlockTable, blockCount } from '../zstd-files/compressed-format.ts';
+import { decompress, decompressSync } from '../zstd-files/zstd.ts';
 
 type Blocks = NonNullable<FileSpan['blocks']>;
 

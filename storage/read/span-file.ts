@@ -1,8 +1,8 @@
 // Describes a segment's file to a worker thread, and reads it there with blocking calls. The thread also decompresses.
 import { readSync } from 'node:fs';
 import type { FileSpan } from '../base/log-types.ts';
-import { CompressedFile } from '../compressed/compressed-file.ts';
 import type { OpenFile } from '../files/file-system.ts';
+import { CompressedFile } from '../zstd-files/compressed-file.ts';
 import { DecompressedRuns } from './decompressed-runs.ts';
 
 type SpanFileSource = Pick<FileSpan, 'descriptor' | 'blocks'>;

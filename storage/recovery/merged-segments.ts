@@ -1,7 +1,6 @@
 // Recovers what merging adds to a log: an interrupted merge, and the leader epochs that start inside a segment.
 
 import { join } from 'node:path';
-import { statSegment } from '../compressed/either-form.ts';
 import { errorCodeOf } from '../errors.ts';
 import { LEADER_EPOCHS_FILE, parseMergeMarkerName, parseSegmentFileName } from '../files/file-names.ts';
 import type { RecoveryCheckpoint } from '../files/manifest.ts';
@@ -23,6 +22,7 @@ import {
   type StoredEpochs,
 } from '../segments/leader-epochs.ts';
 import type { StoreContext } from '../store-context.ts';
+import { statSegment } from '../zstd-files/either-form.ts';
 import type { SegmentFile } from './producer-recovery.ts';
 
 /**

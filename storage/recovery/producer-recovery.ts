@@ -9,8 +9,6 @@
 
 import { basename, dirname, join } from 'node:path';
 import { correctedMs, fileStampMs } from '../base/wall-time.ts';
-import type { CompressedHeader } from '../compressed/compressed-format.ts';
-import { openSegment } from '../compressed/either-form.ts';
 import { PRODUCER_SNAPSHOT_FILE } from '../files/file-names.ts';
 import type { RecoveryCheckpoint } from '../files/manifest.ts';
 import {
@@ -27,6 +25,8 @@ import { type ProducerSnapshot, readProducerSnapshot } from '../producers/snapsh
 import { readFileExtents } from '../segments/extents.ts';
 import { epochStarts } from '../segments/leader-epochs.ts';
 import type { StoreContext } from '../store-context.ts';
+import type { CompressedHeader } from '../zstd-files/compressed-format.ts';
+import { openSegment } from '../zstd-files/either-form.ts';
 
 export interface SegmentFile {
   readonly name: string;

@@ -4,7 +4,6 @@
 import { basename, join } from 'node:path';
 import { assert } from '../base/assert.ts';
 import { mapConcurrently } from '../base/concurrently.ts';
-import { type SegmentStatus, statSegment } from '../compressed/either-form.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import {
   CHECKPOINT_FILE,
@@ -21,6 +20,7 @@ import type { ProducerStates } from '../producers/producer-states.ts';
 import { epochStarts, laterEpochsOf } from '../segments/leader-epochs.ts';
 import { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
+import { type SegmentStatus, statSegment } from '../zstd-files/either-form.ts';
 import { createEmptySegment, isIncomplete, recordedStartOffset, restoreLostFiles } from './lost-segments.ts';
 import { finishMerges, recoverMergedEpochs } from './merged-segments.ts';
 import {

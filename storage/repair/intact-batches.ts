@@ -4,7 +4,6 @@
 import { join } from 'node:path';
 import type { OffsetRange } from '../base/log-types.ts';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
-import { statSegment } from '../compressed/either-form.ts';
 import { parseSegmentFileName } from '../files/file-names.ts';
 import type { Losses } from '../files/manifest.ts';
 import { batchBaseOffsetAt, batchByteLengthAt, batchLastOffsetAt, viewOf } from '../format/frame.ts';
@@ -13,6 +12,7 @@ import { type FilePart, flushedPartOf, readFileExtents } from '../segments/exten
 import { epochAt } from '../segments/leader-epochs.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
+import { statSegment } from '../zstd-files/either-form.ts';
 
 export interface WantedRange extends OffsetRange {
   readonly leaderEpoch: number;

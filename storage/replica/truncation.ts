@@ -3,8 +3,6 @@
 
 import { dirname, join } from 'node:path';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
-import { openSegment } from '../compressed/either-form.ts';
-import { expandSegment } from '../compressed/expand.ts';
 import { StorageError } from '../errors.ts';
 import {
   CHECKPOINT_FILE,
@@ -36,6 +34,8 @@ import { epochAt, readLeaderEpochs } from '../segments/leader-epochs.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { PartitionOptions } from '../store-partitions.ts';
+import { openSegment } from '../zstd-files/either-form.ts';
+import { expandSegment } from '../zstd-files/expand.ts';
 
 type ReplicaName = Pick<PartitionOptions, 'topic' | 'topicId' | 'partition' | 'logId'>;
 

@@ -1,10 +1,11 @@
 // Predicts the compressed size of a segment from a few evenly spaced blocks, so that data that does not shrink costs
 // little, and size limits need not wait for compression.
-import { blockCount, directoryBytes } from '../compressed/compressed-format.ts';
-import { compressedBytesMax } from '../compressed/compressed-writer.ts';
-import { compress } from '../compressed/zstd.ts';
+
 import type { OpenFile } from '../files/file-system.ts';
 import { COMPRESSION_SAMPLES } from '../limits.ts';
+import { blockCount, directoryBytes } from '../zstd-files/compressed-format.ts';
+import { compressedBytesMax } from '../zstd-files/compressed-writer.ts';
+import { compress } from '../zstd-files/zstd.ts';
 import type { Segment } from './segment.ts';
 import type { SegmentFiles } from './segment-files.ts';
 

@@ -1,7 +1,6 @@
 // Divides a segment file into runs of intact batches and the damaged ranges between them.
 
 import type { OffsetRange } from '../base/log-types.ts';
-import { openSegment } from '../compressed/either-form.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
 import {
@@ -17,6 +16,7 @@ import {
   viewOf,
 } from '../format/frame.ts';
 import { SCAN_BYTES } from '../limits.ts';
+import { openSegment } from '../zstd-files/either-form.ts';
 import { BatchScan } from './batch-scan.ts';
 import type { Segment, SegmentRange } from './segment.ts';
 

@@ -1,6 +1,5 @@
 // Finds the batch that ends at a position, without scanning the segment from its start.
 import type { EpochEnd } from '../base/log-types.ts';
-import { openSegment } from '../compressed/either-form.ts';
 import { ignoreBadSector } from '../errors.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
 import {
@@ -14,6 +13,7 @@ import {
   viewOf,
 } from '../format/frame.ts';
 import { BATCH_BYTES_MAX } from '../limits.ts';
+import { openSegment } from '../zstd-files/either-form.ts';
 
 const FIRST_READ_BYTES = 4096;
 

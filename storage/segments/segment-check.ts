@@ -1,9 +1,9 @@
 // One scan of a segment's flushed batches. It tells bytes that are wrong from bytes that could not be read, because only
 // the former prove damage: the device may come back.
 
-import { statSegment } from '../compressed/either-form.ts';
 import { StorageError } from '../errors.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
+import { statSegment } from '../zstd-files/either-form.ts';
 import { type FilePart, flushedPartOf, readFileExtents } from './extents.ts';
 import type { Segment, SegmentRange } from './segment.ts';
 

@@ -2,11 +2,12 @@
 //
 // Compression renames a new file over the segment and changes no position. A descriptor from before the rename still
 // reads the original, so the form is a property of the descriptor, and readers need not restart.
-import { BlockCache } from '../compressed/block-cache.ts';
-import { CompressedFile, readCompressedHeader } from '../compressed/compressed-file.ts';
+
 import type { OpenFile } from '../files/file-system.ts';
 import type { OpenFiles } from '../files/open-files.ts';
 import { BLOCK_CACHE_BYTES_MAX } from '../limits.ts';
+import { BlockCache } from '../zstd-files/block-cache.ts';
+import { CompressedFile, readCompressedHeader } from '../zstd-files/compressed-file.ts';
 import type { Segment } from './segment.ts';
 
 export class SegmentFiles {

@@ -7,10 +7,10 @@ import { partitionPoint } from '../base/binary-search.ts';
 import type { Clock } from '../base/environment.ts';
 import type { OffsetRange } from '../base/log-types.ts';
 import { fileStampMs } from '../base/wall-time.ts';
-import type { CompressedHeader } from '../compressed/compressed-format.ts';
 import { StorageError } from '../errors.ts';
 import { segmentFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
+import type { CompressedHeader } from '../zstd-files/compressed-format.ts';
 import type { SegmentIndex, SegmentTimes } from './segment-index.ts';
 
 /** Offsets of a segment, and the bytes that hold them or should. */

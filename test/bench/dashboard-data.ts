@@ -2,7 +2,7 @@
 // Run: npx tsx test/bench/dashboard-data.ts DIRECTORY TOPICS SESSIONS
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { SessionStore } from '../../protocols/mqtt/persistence/session-store.ts';
+import { SessionStore } from '../../protocols/mqtt/sessions/persistence/session-store.ts';
 import { hubConfigText } from '../helpers/hub-process.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
 import { inParallel } from './mqtt-work.ts';

@@ -1,7 +1,12 @@
 // MQTT 5 clients that perform a fixed amount of work with pre-encoded packets.
 import { connect, type Socket } from 'node:net';
 import mqttPacket, { type Packet } from 'mqtt-packet';
-import { FRAME, type FrameBounds, findFrame, PACKET_TYPE } from '../../protocols/mqtt/packets/framing.ts';
+import {
+  FRAME,
+  type FrameBounds,
+  findFrame,
+  PACKET_TYPE,
+} from '../../protocols/mqtt/wire/packets/framing.ts';
 
 const PACKET_BYTES_MAX = 1 << 28;
 /** Packet identifiers wrap to 1 after this value. */

@@ -5,7 +5,7 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connectAsync } from 'mqtt';
-import { encodeAttributes } from '../../protocols/mqtt/records/record-mapping.ts';
+import { encodeAttributes } from '../../protocols/mqtt/wire/records/record-mapping.ts';
 import type { SeriesResponse } from '../../src/admin/series/schemas.ts';
 import { DEFAULT_COLUMNS } from '../../src/features/sinks/writers/postgres-rows.ts';
 import { EXTRACT_DIRECTORY } from '../../src/series/extracts/names.ts';

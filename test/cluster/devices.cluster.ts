@@ -4,7 +4,7 @@ import type { DeviceList } from '../../src/admin/mqtt/device-schemas.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { until } from '../helpers/wait.ts';
-import { leave, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { leave, PERSISTENT } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 import { settleLeaders } from './harness/settle-leaders.ts';

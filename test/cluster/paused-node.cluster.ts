@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { connectPacket } from '../helpers/mqtt-operations.ts';
 import { type RawMqtt, rawMqtt } from '../helpers/raw-mqtt.ts';
-import { PERSISTENT, ping } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { PERSISTENT, ping } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 

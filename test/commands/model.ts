@@ -3,8 +3,8 @@
 import { setTimeout } from 'node:timers/promises';
 import type { ISubscription } from 'mqtt-packet';
 import { expect } from 'vitest';
-import { LOST_LINKS_MAX } from '../../protocols/mqtt/commands/command-queue.ts';
-import { CLEAN_SENDS_MAX } from '../../protocols/mqtt/commands/held-commands.ts';
+import { LOST_LINKS_MAX } from '../../protocols/mqtt/fleet/commands/command-queue.ts';
+import { CLEAN_SENDS_MAX } from '../../protocols/mqtt/fleet/commands/held-commands.ts';
 import { type Connected, connect, publish, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
 import { until } from '../helpers/wait.ts';
 import { SeededRandom } from '../simulation/random.ts';

@@ -1,7 +1,7 @@
 // The rules for waiting commands, with their lifetimes, at sizes on both sides of each limit.
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { OWN_TOPICS_MAX, SHARED_TOPICS_MAX } from '../../protocols/mqtt/commands/look-ahead.ts';
-import { RecordReader } from '../../protocols/mqtt/reader/record-reader.ts';
+import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
+import { OWN_TOPICS_MAX, SHARED_TOPICS_MAX } from '../../protocols/mqtt/fleet/commands/look-ahead.ts';
 import { Semaphore } from '../../storage/base/semaphore.ts';
 import { crashImageOf, expectCommands, Fleet, POLL, startFleet, tomlOf } from '../end-to-end/added-fleet.ts';
 import { SkippingClock } from '../helpers/clocks.ts';

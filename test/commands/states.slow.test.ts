@@ -1,6 +1,6 @@
 // A command is reported as dropped exactly when its device cannot get it any more.
 import { describe, expect, test } from 'vitest';
-import { HELD_MAX } from '../../protocols/mqtt/state-records/held-record.ts';
+import { HELD_MAX } from '../../protocols/mqtt/sessions/state-records/held-record.ts';
 import { expectCommands } from '../end-to-end/added-fleet.ts';
 import { subscribe } from '../helpers/mqtt-operations.ts';
 import { asking, produceBatch, request, useFleet } from './site.ts';

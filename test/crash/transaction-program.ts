@@ -12,7 +12,7 @@ import {
 import { turns } from '../helpers/turns.ts';
 import { api, fetchOf } from '../protocols/kafka/kafka-requests.ts';
 import { rawBatch, simpleRecord } from '../protocols/kafka/records/raw-batch.ts';
-import type { FakeClient } from '../protocols/mqtt/delivery/delivery-fixture.ts';
+import type { FakeClient } from '../protocols/mqtt/delivery/dispatch/delivery-fixture.ts';
 import { committedRecords, decodeBatches, type FetchedRecord } from './record-batches.ts';
 import { check } from './tracked-log.ts';
 import {

@@ -2,18 +2,18 @@
 
 import { NO_MAPPINGS } from '../../protocols/mapping/mappings.ts';
 import { newCounters } from '../../protocols/mqtt/counters.ts';
-import { Dispatchers } from '../../protocols/mqtt/delivery/dispatchers.ts';
+import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
+import { Dispatchers } from '../../protocols/mqtt/delivery/dispatch/dispatchers.ts';
+import { PublishOrder } from '../../protocols/mqtt/delivery/order/publish-order.ts';
 import { DEFAULT_OPTIONS } from '../../protocols/mqtt/options.ts';
-import { PublishOrder } from '../../protocols/mqtt/order/publish-order.ts';
-import { Outcomes } from '../../protocols/mqtt/outcomes/outcomes.ts';
-import { FlushQueue, Output, OutputBuffers } from '../../protocols/mqtt/output/output.ts';
-import { RecordReader } from '../../protocols/mqtt/reader/record-reader.ts';
-import { Session, type SessionSubscription } from '../../protocols/mqtt/session/session.ts';
-import { MatchCache } from '../../protocols/mqtt/subscriptions/deliveries.ts';
-import { RecordTopics } from '../../protocols/mqtt/subscriptions/record-topic.ts';
-import { SubscriptionTree } from '../../protocols/mqtt/subscriptions/subscription-tree.ts';
+import { Session, type SessionSubscription } from '../../protocols/mqtt/sessions/live/session.ts';
+import { Outcomes } from '../../protocols/mqtt/sessions/outcomes/outcomes.ts';
+import { MatchCache } from '../../protocols/mqtt/sessions/subscriptions/deliveries.ts';
+import { RecordTopics } from '../../protocols/mqtt/sessions/subscriptions/record-topic.ts';
+import { SubscriptionTree } from '../../protocols/mqtt/sessions/subscriptions/subscription-tree.ts';
+import { FlushQueue, Output, OutputBuffers } from '../../protocols/mqtt/wire/output/output.ts';
 import type { Hub, Partition } from '../../protocols/port/index.ts';
-import { FakeClient } from '../protocols/mqtt/delivery/delivery-fixture.ts';
+import { FakeClient } from '../protocols/mqtt/delivery/dispatch/delivery-fixture.ts';
 
 const BYTES_MAX = 64 * 1024;
 

@@ -7,8 +7,8 @@ import { expect, it } from 'vitest';
 const ROOT = join(import.meta.dirname, '../..');
 const CONNECTIONS = 'protocols/mqtt/device-limits.slow.test.ts';
 const HANDSHAKES = 'end-to-end/slow-handshakes.slow.test.ts';
-const UPLOADS = 'protocols/mqtt/input/uploads.test.ts';
-const PHOTOS = 'protocols/mqtt/input/slow-packets.test.ts';
+const UPLOADS = 'protocols/mqtt/server/input/uploads.test.ts';
+const PHOTOS = 'protocols/mqtt/server/input/slow-packets.test.ts';
 
 /** By limit: a file in `test/`, and a part of a title in it. */
 const TESTS = {
@@ -27,10 +27,10 @@ const TESTS = {
   'Input at the end of a connection': ['habits/uploads.habit.ts', 'connects again for its status'],
   'Memory for input': [PHOTOS, 'all photos arrive in turns'],
   'Upload rate of a large packet': [PHOTOS, 'lose the turn of a stalled packet'],
-  'Memory for output': ['protocols/mqtt/output/slow-readers.test.ts', 'spares a slow reader'],
+  'Memory for output': ['protocols/mqtt/wire/output/slow-readers.test.ts', 'spares a slow reader'],
   'Socket buffers': ['src/hub/socket-shedder.test.ts', 'only pauses output for clients that read'],
   'Publishes that wait for a fault': [
-    'protocols/mqtt/publish/waiting-publishes.test.ts',
+    'protocols/mqtt/sessions/publish/waiting-publishes.test.ts',
     'serves commands beyond',
   ],
   'Unacknowledged jobs of a queue': [

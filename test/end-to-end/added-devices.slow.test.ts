@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { LOST_LINKS_MAX, NEXT_SUBSCRIBE_WAIT_MS } from '../../protocols/mqtt/commands/command-queue.ts';
-import { HeldCommands } from '../../protocols/mqtt/commands/held-commands.ts';
-import { LastValues } from '../../protocols/mqtt/last/last-values.ts';
-import { SessionStore } from '../../protocols/mqtt/persistence/session-store.ts';
-import { HELD_MAX } from '../../protocols/mqtt/state-records/held-record.ts';
+import { LastValues } from '../../protocols/mqtt/delivery/last/last-values.ts';
+import { LOST_LINKS_MAX, NEXT_SUBSCRIBE_WAIT_MS } from '../../protocols/mqtt/fleet/commands/command-queue.ts';
+import { HeldCommands } from '../../protocols/mqtt/fleet/commands/held-commands.ts';
+import { SessionStore } from '../../protocols/mqtt/sessions/persistence/session-store.ts';
+import { HELD_MAX } from '../../protocols/mqtt/sessions/state-records/held-record.ts';
 import { startCluster, type TestCluster } from '../helpers/cluster.ts';
 import { connectPacket, publish, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../helpers/raw-mqtt.ts';

@@ -4,14 +4,14 @@ import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { connect, publish } from '../helpers/mqtt-operations.ts';
 import { Bytes, RawKafka } from '../helpers/raw-kafka.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
-import { passwordOf } from '../protocols/mqtt/security/credentials.ts';
+import { passwordOf } from '../protocols/mqtt/server/security/credentials.ts';
 import {
   credentials,
   disconnect,
   listener,
   persistent,
   USERS_AND_RULES,
-} from '../protocols/mqtt/security/fixture.ts';
+} from '../protocols/mqtt/server/security/fixture.ts';
 
 const OFFSET_COMMIT = 8;
 

@@ -1,7 +1,7 @@
 // A gateway's bridge to a central hub: outages, missing rules, clones, resets and the size on the wire.
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { LocalSession } from '../../protocols/mqtt/bridge/local-session.ts';
-import { RetainedMessages } from '../../protocols/mqtt/retained/retained-messages.ts';
+import { RetainedMessages } from '../../protocols/mqtt/delivery/retained/retained-messages.ts';
 import { nodeFileSystem } from '../../storage/index.ts';
 import { SkippingClock } from '../helpers/clocks.ts';
 import { type MockBehaviour, startMockBroker } from '../helpers/mock-broker.ts';

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { countDecodedRecords } from '../helpers/decoded-records.ts';
 import { type Connected, subscribe } from '../helpers/mqtt-operations.ts';
-import { PERSISTENT, ping } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { PERSISTENT, ping } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import { type CommandHubs, startCommandHubs } from './command-hubs.ts';
 import { acknowledge } from './commands-fixture.ts';
 

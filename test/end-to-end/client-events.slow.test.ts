@@ -1,8 +1,8 @@
 // Bridges and the embedding API cannot write client events, and a change of coordinator keeps them in order.
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { startTestPolylog } from '../../src/testing.ts';
-import { leave } from '../protocols/mqtt/persistence/sessions-fixture.ts';
 import { RoamingCluster } from '../protocols/mqtt/roaming/roaming-fixture.ts';
+import { leave } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 
 it('refuses events from the embedding API and from a bridge', async () => {
   const remote = await startTestPolylog();

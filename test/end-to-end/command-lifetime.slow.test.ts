@@ -1,8 +1,8 @@
 // `mqtt.command_lifetime`: a command that has waited too long is dropped when its added device connects.
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { ReceiptWriter } from '../../protocols/mqtt/outcomes/receipt-writer.ts';
-import { PASSES_MAX } from '../../protocols/mqtt/reader/queue-reader.ts';
-import { Queues } from '../../protocols/mqtt/reader/queues.ts';
+import { PASSES_MAX } from '../../protocols/mqtt/delivery/backlog/queue-reader.ts';
+import { Queues } from '../../protocols/mqtt/delivery/backlog/queues.ts';
+import { ReceiptWriter } from '../../protocols/mqtt/sessions/outcomes/receipt-writer.ts';
 import { SkippingClock } from '../helpers/clocks.ts';
 import { startCluster } from '../helpers/cluster.ts';
 import { type Connected, publish, subscribe } from '../helpers/mqtt-operations.ts';

@@ -2,7 +2,7 @@
 import { expect, onTestFinished } from 'vitest';
 import { kafkajsOn } from '../helpers/kafka-clients.ts';
 import { type Connected, connect, subscribe } from '../helpers/mqtt-operations.ts';
-import { leave, message, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { leave, message, PERSISTENT } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import { captureCommand } from '../src/cli/run-command.ts';
 
 export const PATIENT = { timeout: 20_000 };

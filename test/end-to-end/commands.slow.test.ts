@@ -1,8 +1,8 @@
 // No stale command, and no misleading receipt.
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { RecordReader } from '../../protocols/mqtt/reader/record-reader.ts';
+import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
 import { type Connected, publish, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
-import { leave, message, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { leave, message, PERSISTENT } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import { write } from '../src/topic-index/index-fixture.ts';
 import { type CommandHubs, PASSWORD, startCommandHubs } from './command-hubs.ts';
 import { acknowledge, PATIENT } from './commands-fixture.ts';

@@ -8,8 +8,8 @@ import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { connectPacket, publishPacket } from '../helpers/mqtt-operations.ts';
 import { RawMqtt } from '../helpers/raw-mqtt.ts';
 import { TEST_ACTOR } from '../helpers/secure-hub.ts';
-import { passwordOf } from '../protocols/mqtt/security/credentials.ts';
-import { credentials, listener } from '../protocols/mqtt/security/fixture.ts';
+import { passwordOf } from '../protocols/mqtt/server/security/credentials.ts';
+import { credentials, listener } from '../protocols/mqtt/server/security/fixture.ts';
 import { type ProblemSite, startSite } from '../src/admin/monitoring/problem-site.ts';
 import { PATIENT } from './commands-fixture.ts';
 

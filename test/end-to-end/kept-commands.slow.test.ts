@@ -2,11 +2,11 @@
 import type { IConnectPacket } from 'mqtt-packet';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { inProcessPrincipal } from '../../protocols/access/principals.ts';
-import { LOST_LINKS_MAX } from '../../protocols/mqtt/commands/command-queue.ts';
-import { CLEAN_SENDS_MAX } from '../../protocols/mqtt/commands/held-commands.ts';
-import { Bursts } from '../../protocols/mqtt/delivery/bursts.ts';
-import { SessionStore } from '../../protocols/mqtt/persistence/session-store.ts';
-import { Session } from '../../protocols/mqtt/session/session.ts';
+import { Bursts } from '../../protocols/mqtt/delivery/dispatch/bursts.ts';
+import { LOST_LINKS_MAX } from '../../protocols/mqtt/fleet/commands/command-queue.ts';
+import { CLEAN_SENDS_MAX } from '../../protocols/mqtt/fleet/commands/held-commands.ts';
+import { Session } from '../../protocols/mqtt/sessions/live/session.ts';
+import { SessionStore } from '../../protocols/mqtt/sessions/persistence/session-store.ts';
 import { startCluster } from '../helpers/cluster.ts';
 import { type Connected, publish, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';

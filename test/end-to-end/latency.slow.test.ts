@@ -1,8 +1,8 @@
 // Work and waits that must stay out of a message's way.
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { CatchUp } from '../../protocols/mqtt/delivery/catch-up.ts';
-import { encodeCheckpoint } from '../../protocols/mqtt/last/checkpoint.ts';
-import { Session } from '../../protocols/mqtt/session/session.ts';
+import { CatchUp } from '../../protocols/mqtt/delivery/dispatch/catch-up.ts';
+import { encodeCheckpoint } from '../../protocols/mqtt/delivery/last/checkpoint.ts';
+import { Session } from '../../protocols/mqtt/sessions/live/session.ts';
 import { HttpCounters } from '../../src/admin/http/counters.ts';
 import { History } from '../../src/admin/monitoring/history.ts';
 import { KIND } from '../../src/topic-index/candidates.ts';
@@ -15,7 +15,7 @@ import { TestClock } from '../helpers/clocks.ts';
 import { startHub } from '../helpers/hub.ts';
 import { mqttJsOn, npmMqttClients, Queue } from '../helpers/mqtt-clients.ts';
 import { mostPerTurn, useWorkClock } from '../helpers/work-turns.ts';
-import { indexedPartition, publishedRecords } from '../protocols/mqtt/last/index-fixture.ts';
+import { indexedPartition, publishedRecords } from '../protocols/mqtt/delivery/last/index-fixture.ts';
 import { append, createTopic, temporaryDirectory, writeText } from '../src/hub/hub-fixture.ts';
 
 async function hubWithDevice() {

@@ -1,14 +1,14 @@
 // Commands for a device that is about to sleep, has left or was removed, or has an empty client ID.
 
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { CommandQueue } from '../../protocols/mqtt/commands/command-queue.ts';
-import { LEAVE_MS } from '../../protocols/mqtt/commands/commands-before-pingresp.ts';
-import { CatchUp } from '../../protocols/mqtt/delivery/catch-up.ts';
-import { QUEUE_WAIT_MS_MAX } from '../../protocols/mqtt/delivery/queue-before-suback.ts';
-import { DownloadWatch } from '../../protocols/mqtt/output/download-watch.ts';
-import { DurableSession } from '../../protocols/mqtt/persistence/durable-session.ts';
-import { QueueReader } from '../../protocols/mqtt/reader/queue-reader.ts';
-import { CommandPause } from '../../protocols/mqtt/session/command-pause.ts';
+import { QueueReader } from '../../protocols/mqtt/delivery/backlog/queue-reader.ts';
+import { CatchUp } from '../../protocols/mqtt/delivery/dispatch/catch-up.ts';
+import { QUEUE_WAIT_MS_MAX } from '../../protocols/mqtt/delivery/dispatch/queue-before-suback.ts';
+import { DurableSession } from '../../protocols/mqtt/delivery/durable/durable-session.ts';
+import { CommandQueue } from '../../protocols/mqtt/fleet/commands/command-queue.ts';
+import { LEAVE_MS } from '../../protocols/mqtt/fleet/commands/commands-before-pingresp.ts';
+import { CommandPause } from '../../protocols/mqtt/sessions/live/command-pause.ts';
+import { DownloadWatch } from '../../protocols/mqtt/wire/output/download-watch.ts';
 import { startCluster } from '../helpers/cluster.ts';
 import {
   type Connected,

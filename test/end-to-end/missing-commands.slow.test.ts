@@ -5,7 +5,7 @@ import { subscribe } from '../helpers/mqtt-operations.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
 import { StallFreeClock } from '../helpers/stall-free-clock.ts';
-import { leave, message, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { leave, message, PERSISTENT } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import { acknowledge, commandSite, PATIENT } from './commands-fixture.ts';
 
 const PASSWORD = 'correct horse battery';

@@ -11,7 +11,7 @@ import { OWN_PROGRAM, startConfiguredHub, temporaryDirectory } from '../helpers/
 import { connect, connectPacket, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { freePort, LOOPBACK } from '../helpers/ports.ts';
 import { RawMqtt } from '../helpers/raw-mqtt.ts';
-import { listener } from '../protocols/mqtt/security/fixture.ts';
+import { listener } from '../protocols/mqtt/server/security/fixture.ts';
 
 const PRELOAD = join(import.meta.dirname, '../helpers/without-node-internals.cjs');
 

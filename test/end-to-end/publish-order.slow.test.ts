@@ -4,7 +4,7 @@ import { startHub } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { connect, publishPacket } from '../helpers/mqtt-operations.ts';
 import type { RawMqtt } from '../helpers/raw-mqtt.ts';
-import { PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { PERSISTENT } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 
 const numbers = (from: number, to: number) => Array.from({ length: to - from }, (_, index) => from + index);
 

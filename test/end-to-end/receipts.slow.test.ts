@@ -5,8 +5,8 @@ import { kafkajsOn } from '../helpers/kafka-clients.ts';
 import { publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { type SecureHub, startSecureHub } from '../helpers/secure-hub.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
-import { leave, message, PERSISTENT, ping } from '../protocols/mqtt/persistence/sessions-fixture.ts';
 import { RoamingCluster } from '../protocols/mqtt/roaming/roaming-fixture.ts';
+import { leave, message, PERSISTENT, ping } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import { acknowledge, commandSite, PATIENT } from './commands-fixture.ts';
 
 const RECEIPTS = 'receipts_topic = "receipts"\n';

@@ -7,7 +7,7 @@ import { createCertificates } from '../helpers/certificates.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { Queue } from '../helpers/mqtt-clients.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
-import { listener } from '../protocols/mqtt/security/fixture.ts';
+import { listener } from '../protocols/mqtt/server/security/fixture.ts';
 
 const TLS = 'tls.cert = "hub.pem"\ntls.key = "hub.key"\n';
 /** Together, they exceed the kernel's socket buffers and the tail cache. */

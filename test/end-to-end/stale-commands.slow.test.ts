@@ -1,11 +1,11 @@
 // A waiting command never arrives stale, twice or against a later one.
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
-import { CLEAN_SENDS_MAX } from '../../protocols/mqtt/commands/held-commands.ts';
-import { RepeatableCommands } from '../../protocols/mqtt/commands/repeatable-commands.ts';
-import { DurableSession } from '../../protocols/mqtt/persistence/durable-session.ts';
-import { Queues } from '../../protocols/mqtt/reader/queues.ts';
-import { RecordReader } from '../../protocols/mqtt/reader/record-reader.ts';
-import { HELD_MAX } from '../../protocols/mqtt/state-records/held-record.ts';
+import { Queues } from '../../protocols/mqtt/delivery/backlog/queues.ts';
+import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
+import { DurableSession } from '../../protocols/mqtt/delivery/durable/durable-session.ts';
+import { CLEAN_SENDS_MAX } from '../../protocols/mqtt/fleet/commands/held-commands.ts';
+import { RepeatableCommands } from '../../protocols/mqtt/fleet/commands/repeatable-commands.ts';
+import { HELD_MAX } from '../../protocols/mqtt/sessions/state-records/held-record.ts';
 import { CLEAN, drain, numbers, powerOff, produce, send, wake, wakeUp } from '../commands/traffic.ts';
 import { startCluster } from '../helpers/cluster.ts';
 import { subscribe } from '../helpers/mqtt-operations.ts';

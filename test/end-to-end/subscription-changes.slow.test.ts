@@ -3,7 +3,7 @@ import type { IPublishPacket } from 'mqtt-packet';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { type Connected, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
 import { untilTrue } from '../helpers/wait.ts';
-import { leave, message, ping } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { leave, message, ping } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import { type CommandHubs, startCommandHubs } from './command-hubs.ts';
 import { PATIENT } from './commands-fixture.ts';
 

@@ -9,7 +9,7 @@ import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { connectPacket } from '../helpers/mqtt-operations.ts';
 import { RawMqtt } from '../helpers/raw-mqtt.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
-import { listener } from '../protocols/mqtt/security/fixture.ts';
+import { listener } from '../protocols/mqtt/server/security/fixture.ts';
 
 async function start(deviceCount: number, ioThreads = 0, limits = '') {
   const { path, remove } = temporaryDirectory();

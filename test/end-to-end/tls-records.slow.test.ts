@@ -10,7 +10,7 @@ import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { Queue } from '../helpers/mqtt-clients.ts';
 import { connect, publish } from '../helpers/mqtt-operations.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
-import { listener } from '../protocols/mqtt/security/fixture.ts';
+import { listener } from '../protocols/mqtt/server/security/fixture.ts';
 
 const HEADER_BYTES = 5;
 /** The content type and authentication tag of TLS 1.3. */

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 
 import { inProcessPrincipal } from '../../protocols/access/principals.ts';
 import { RedirectWriter } from '../../protocols/mapping/redirect-writer.ts';
 import { Scopes } from '../../protocols/mapping/scopes.ts';
-import { RetainedTailer } from '../../protocols/mqtt/retained/tailer.ts';
+import { RetainedTailer } from '../../protocols/mqtt/delivery/retained/tailer.ts';
 import { Producer, parseRecords } from '../../src/embedded/producer.ts';
 import { openMetaStore } from '../../storage/index.ts';
 import { copyCrashImage } from '../helpers/crash-image.ts';
@@ -16,7 +16,7 @@ import { withShippedSettings } from '../helpers/shipped-config.ts';
 import { unmount } from '../helpers/volume-pool.ts';
 import { listeners, produceTo, rule } from '../protocols/mapping/hub-fixture.ts';
 import { mappingRule } from '../protocols/mapping/rule-fixture.ts';
-import { leave, message, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { leave, message, PERSISTENT } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import { acknowledge, commandSite, PATIENT } from './commands-fixture.ts';
 
 vi.setConfig({ testTimeout: 120_000 });

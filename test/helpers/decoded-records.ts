@@ -1,5 +1,5 @@
 import { onTestFinished } from 'vitest';
-import { RecordReader } from '../../protocols/mqtt/reader/record-reader.ts';
+import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
 
 /** Counts how often MQTT delivery decodes a record of a Kafka topic, until the test ends. A spy would keep every call. */
 export function countDecodedRecords(topic: string): () => number {

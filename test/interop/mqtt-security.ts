@@ -7,7 +7,7 @@ import { createCertificates } from '../helpers/certificates.ts';
 import { Child, run } from '../helpers/child.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { freePort } from '../helpers/ports.ts';
-import { createIssuer, passwordOf, ScramClient } from '../protocols/mqtt/security/credentials.ts';
+import { createIssuer, passwordOf, ScramClient } from '../protocols/mqtt/server/security/credentials.ts';
 import type { InteropCase } from './case.ts';
 import { goProgram } from './go-clients.ts';
 import { startPythonWithMqtt } from './python.ts';

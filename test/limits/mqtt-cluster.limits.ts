@@ -4,7 +4,12 @@ import { expect, it, onTestFinished } from 'vitest';
 import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
 import { RoamingCluster } from '../protocols/mqtt/roaming/roaming-fixture.ts';
-import { credentials, disconnect, persistent, USERS_AND_RULES } from '../protocols/mqtt/security/fixture.ts';
+import {
+  credentials,
+  disconnect,
+  persistent,
+  USERS_AND_RULES,
+} from '../protocols/mqtt/server/security/fixture.ts';
 import { metricOf } from '../src/cluster/records.ts';
 import { QUOTA_EXCEEDED } from './harness/mqtt-socket.ts';
 

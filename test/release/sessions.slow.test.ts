@@ -4,7 +4,7 @@ import { startHub } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { connect, publish } from '../helpers/mqtt-operations.ts';
 import { produceTo, readSeries } from '../protocols/mapping/hub-fixture.ts';
-import { message, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { message, PERSISTENT } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import { unpackFixture } from './data-archive.ts';
 import { BACKLOG_TOML, COMMAND_TOPICS, MAPPING_TOML, ORDER, SETTING } from './session-data.ts';
 

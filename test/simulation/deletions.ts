@@ -1,4 +1,7 @@
 // Reports the intact batches that a process removes from its segment files.
+
+import type { FileSystem } from '../../storage/files/file-system.ts';
+import { batchByteLengthAt, verifyBatch, viewOf } from '../../storage/format/frame.ts';
 import {
   BlockTable,
   blockCount,
@@ -6,10 +9,8 @@ import {
   HEADER_BYTES,
   tableBytes,
   tablePositions,
-} from '../../storage/compressed/compressed-format.ts';
-import { decompressSync } from '../../storage/compressed/zstd.ts';
-import type { FileSystem } from '../../storage/files/file-system.ts';
-import { batchByteLengthAt, verifyBatch, viewOf } from '../../storage/format/frame.ts';
+} from '../../storage/zstd-files/compressed-format.ts';
+import { decompressSync } from '../../storage/zstd-files/zstd.ts';
 import type { FaultyFileSystem } from '../helpers/faulty-file-system.ts';
 
 export type DeletionObserver = (path: string, batches: readonly Buffer[]) => void;

@@ -1,6 +1,6 @@
 // The safety rules of MQTT in a cluster, grouped by the check that fails without them.
 
-const COORDINATOR = 'protocols/mqtt/cluster/sessions/coordinator.ts';
+const COORDINATOR = 'protocols/mqtt/server/cluster/sessions/coordinator.ts';
 
 export const MQTT_RULES = {
   // Lost messages
@@ -8,7 +8,7 @@ export const MQTT_RULES = {
     schedule: 'lost-delivery',
     edits: [
       [
-        'protocols/mqtt/persistence/durable-session.ts',
+        'protocols/mqtt/delivery/durable/durable-session.ts',
         'if (position !== undefined)',
         "if (position !== undefined && awaited !== 'puback')",
       ],
@@ -18,9 +18,9 @@ export const MQTT_RULES = {
     workload: 'mqtt-messages',
     faults: ['crash'],
     edits: [
-      ['protocols/mqtt/persistence/received-state.ts', 'number >= firstNumber &&', ''],
+      ['protocols/mqtt/sessions/persistence/received-state.ts', 'number >= firstNumber &&', ''],
       [
-        'protocols/mqtt/cluster/sessions/publish-scanner.ts',
+        'protocols/mqtt/server/cluster/sessions/publish-scanner.ts',
         'Math.max(pass.fromOffset, partition.logStartOffset)',
         'partition.logStartOffset',
       ],
@@ -28,50 +28,58 @@ export const MQTT_RULES = {
   },
   'subscription-starts-at-known-end': {
     schedule: 'subscription-at-evicted-leader',
-    edits: [['protocols/mqtt/delivery/dispatcher.ts', '!hasKnownEnd &&', '']],
+    edits: [['protocols/mqtt/delivery/dispatch/dispatcher.ts', '!hasKnownEnd &&', '']],
   },
   'leaderless-subscription-keeps-recent-records': {
     schedule: 'subscription-without-known-end',
-    edits: [['protocols/mqtt/delivery/leaderless-start.ts', '|| isRecent', '']],
+    edits: [['protocols/mqtt/delivery/dispatch/leaderless-start.ts', '|| isRecent', '']],
   },
   'stored-retained-publish-waits': {
     schedule: 'cold-start-with-late-retained-table',
     edits: [
-      ['protocols/mqtt/publish/publish-flow.ts', 'confirm !== undefined && publish.qos === 1', 'false'],
+      [
+        'protocols/mqtt/sessions/publish/publish-flow.ts',
+        'confirm !== undefined && publish.qos === 1',
+        'false',
+      ],
     ],
   },
   'retained-read-waits-for-leader': {
     schedule: 'closed-retained-log',
-    edits: [['protocols/mqtt/retained/retained-delivery.ts', '!isStateClosed(error)', 'true']],
+    edits: [['protocols/mqtt/delivery/retained/retained-delivery.ts', '!isStateClosed(error)', 'true']],
   },
   'retained-read-gives-up': {
     schedule: 'leaderless-retained-log',
-    edits: [['protocols/mqtt/retained/retained-delivery.ts', 'clock.monotonic() >= deadlineMs', 'false']],
+    edits: [
+      ['protocols/mqtt/delivery/retained/retained-delivery.ts', 'clock.monotonic() >= deadlineMs', 'false'],
+    ],
   },
   'retained-publish-waits-for-leader': {
     schedule: 'closed-source-log',
-    edits: [['protocols/mqtt/retained/tailer.ts', "refusal === 'not-leader'", 'false']],
+    edits: [['protocols/mqtt/delivery/retained/tailer.ts', "refusal === 'not-leader'", 'false']],
   },
   'shared-leases-are-reassigned': {
     workload: 'mqtt-shared',
     faults: ['crash'],
-    edits: [['protocols/mqtt/share/share-group.ts', 'this.requeue(member.leases());', '']],
+    edits: [['protocols/mqtt/delivery/share/share-group.ts', 'this.requeue(member.leases());', '']],
   },
   'unsubscribe-waits-for-delivery': {
     schedule: 'early-unsubscribe',
-    edits: [['protocols/mqtt/cluster/sessions/cluster-sessions.ts', 'session.lag?.awaitSent()', 'undefined']],
+    edits: [
+      ['protocols/mqtt/server/cluster/sessions/cluster-sessions.ts', 'session.lag?.awaitSent()', 'undefined'],
+    ],
   },
   // QoS 2 duplicates
   'qos2-publishes-are-scanned': {
     schedule: 'lost-pubrec',
-    edits: [['protocols/mqtt/cluster/sessions/offline-sessions.ts', ', ...found]', ']']],
+    edits: [['protocols/mqtt/server/cluster/sessions/offline-sessions.ts', ', ...found]', ']']],
   },
   'qos2-delivery-waits-for-commit': {
     workload: 'mqtt-transactions',
     faults: ['crash', 'isolation'],
     edits: [
       [
-        'protocols/mqtt/persistence/durable-session.ts',
+        'protocols/mqtt/delivery/durable/durable-session.ts',
         'const wasHolding = this.isHolding;',
         'this.#session.release(payload ? Buffer.concat([packet, payload]) : packet); return; const wasHolding = false;',
       ],
@@ -80,7 +88,7 @@ export const MQTT_RULES = {
   'uncertain-publish-is-not-refused': {
     workload: 'mqtt-messages',
     faults: ['false-eviction'],
-    edits: [['protocols/mqtt/publish/publish-flow.ts', 'if (isUncertain)', 'if (false)']],
+    edits: [['protocols/mqtt/sessions/publish/publish-flow.ts', 'if (isUncertain)', 'if (false)']],
   },
   // Missing and false wills
   'lost-connection-keeps-will': {
@@ -104,7 +112,7 @@ export const MQTT_RULES = {
     schedule: 'isolated-retained-index',
     edits: [
       [
-        'protocols/mqtt/cluster/retained/cluster-indexing.ts',
+        'protocols/mqtt/server/cluster/retained/cluster-indexing.ts',
         'this.#unconfirmed.includes(statePartition)',
         'false',
       ],
@@ -114,7 +122,7 @@ export const MQTT_RULES = {
     schedule: 'isolated-retained-index',
     edits: [
       [
-        'protocols/mqtt/cluster/retained/cluster-indexing.ts',
+        'protocols/mqtt/server/cluster/retained/cluster-indexing.ts',
         '() => this.#indexChanges(scope)',
         'async () => {}',
       ],
@@ -122,13 +130,15 @@ export const MQTT_RULES = {
   },
   'duplicate-waits-for-retained-table': {
     schedule: 'repeated-retained-publish',
-    edits: [['protocols/mqtt/handlers/publish.ts', 'context.retained.confirmCopied(partition)', 'undefined']],
+    edits: [
+      ['protocols/mqtt/server/handlers/publish.ts', 'context.retained.confirmCopied(partition)', 'undefined'],
+    ],
   },
   'duplicate-confirms-leader': {
     schedule: 'retained-duplicate-at-deposed-leader',
     edits: [
       [
-        'protocols/mqtt/cluster/retained/cluster-indexing.ts',
+        'protocols/mqtt/server/cluster/retained/cluster-indexing.ts',
         'await this.#multiNode.dataPlane.commitTail(partition)',
         'partition.highWatermark',
       ],
@@ -138,7 +148,7 @@ export const MQTT_RULES = {
     schedule: 'late-retained-catch-up',
     edits: [
       [
-        'protocols/mqtt/cluster/retained/cluster-indexing.ts',
+        'protocols/mqtt/server/cluster/retained/cluster-indexing.ts',
         'unconfirmedAtStart.includes(statePartition)',
         'false',
       ],
@@ -186,7 +196,7 @@ export const MQTT_RULES = {
     schedule: 'pending-retained-change',
     edits: [
       [
-        'protocols/mqtt/cluster/retained/cluster-indexing.ts',
+        'protocols/mqtt/server/cluster/retained/cluster-indexing.ts',
         'mapConcurrently(this.#advancedIn(scope),',
         'mapConcurrently([],',
       ],

@@ -2,11 +2,6 @@
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { basename, join, relative } from 'node:path';
 import { loadZstd } from '../../storage/base/zstd.ts';
-import {
-  decodeHeader,
-  HEADER_BYTES,
-  SKIPPABLE_PREFIX_BYTES,
-} from '../../storage/compressed/compressed-format.ts';
 import { LEADER_EPOCHS_FILE, parseSegmentFileName } from '../../storage/files/file-names.ts';
 import {
   BATCH_FRAME_BYTES,
@@ -14,6 +9,11 @@ import {
   batchByteLengthAt,
   viewOf,
 } from '../../storage/format/frame.ts';
+import {
+  decodeHeader,
+  HEADER_BYTES,
+  SKIPPABLE_PREFIX_BYTES,
+} from '../../storage/zstd-files/compressed-format.ts';
 import { heapByField } from './heap.ts';
 import { EPOCHS_PART, type Figures, type Parts } from './level.ts';
 import type { Site } from './site.ts';

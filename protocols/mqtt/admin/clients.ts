@@ -3,10 +3,10 @@
 import type { ClientView, MqttClientAdmin, SubscriptionView } from '../../port/index.ts';
 import { lagFrom } from '../../records/lag.ts';
 import type { Client, Context } from '../client.ts';
-import { VERSION_NAMES } from '../devices/departure.ts';
 import { disconnectedByAdmin } from '../errors.ts';
-import type { Session } from '../session/session.ts';
-import { NEVER_EXPIRES } from '../state-records/session-records.ts';
+import { VERSION_NAMES } from '../fleet/devices/departure.ts';
+import type { Session } from '../sessions/live/session.ts';
+import { NEVER_EXPIRES } from '../sessions/state-records/session-records.ts';
 import { nameMatcher, pageOfNames } from './name-page.ts';
 import type { QueueSizes } from './queue-sizes.ts';
 import { liveSubscriptions } from './subscriptions.ts';

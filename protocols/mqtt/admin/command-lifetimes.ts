@@ -1,7 +1,7 @@
 // Applies the lifetimes of waiting commands to the status of one command.
 import type { CommandLifetimes } from '../../port/devices.ts';
 import type { Context } from '../client.ts';
-import { queuedByMqtt } from '../commands/forecast.ts';
+import { queuedByMqtt } from '../fleet/commands/forecast.ts';
 
 export function commandLifetimes({ forecasts, sessions, dispatchers }: Context): CommandLifetimes {
   return {

@@ -6,11 +6,11 @@ import type { DeviceDeliveries, DeviceDelivery, Partition, Principal } from '../
 import type { TopicQuery } from '../../port/topic-index.ts';
 import { offsetBefore } from '../../records/lag.ts';
 import type { Context } from '../client.ts';
-import type { NodeDeliveries, SessionPositions } from '../devices/directory.ts';
-import { type RecentOutcome, topicTag } from '../outcomes/recent-outcomes.ts';
-import { QueueSearch } from '../reader/queue-search.ts';
-import type { Forecast, QueuedMessage } from '../reader/queues.ts';
-import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
+import { QueueSearch } from '../delivery/backlog/queue-search.ts';
+import type { Forecast, QueuedMessage } from '../delivery/backlog/queues.ts';
+import type { NodeDeliveries, SessionPositions } from '../fleet/devices/directory.ts';
+import { type RecentOutcome, topicTag } from '../sessions/outcomes/recent-outcomes.ts';
+import { type LogPosition, topicPartitionKey } from '../sessions/state-records/log-positions.ts';
 
 const MATCHES_MAX = 20;
 /** How far the search goes back in a partition, unless the session's cursor is older. */

@@ -1,10 +1,10 @@
 // Builds a device's view from its history, its stored session and its open connection.
 import type { DeviceConnection, DeviceDetail, DeviceView, QueueSize } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import { userOf } from '../devices/departure.ts';
-import type { DeviceRecord } from '../devices/device-record.ts';
-import type { LiveDevice } from '../devices/directory.ts';
-import type { IndexEntry } from '../persistence/session-index.ts';
+import { userOf } from '../fleet/devices/departure.ts';
+import type { DeviceRecord } from '../fleet/devices/device-record.ts';
+import type { LiveDevice } from '../fleet/devices/directory.ts';
+import type { IndexEntry } from '../sessions/persistence/session-index.ts';
 import { toDeviceWill } from './live-devices.ts';
 import { type QueueSizes, READ_MAX, type Refresh } from './queue-sizes.ts';
 import { storedSubscriptions } from './subscriptions.ts';

@@ -11,7 +11,7 @@ import type {
   MqttDeviceAdmin,
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import { isUnused } from '../state-records/session-records.ts';
+import { isUnused } from '../sessions/state-records/session-records.ts';
 import { commandLifetimes } from './command-lifetimes.ts';
 import { cancelForDevice } from './device-cancel.ts';
 import { listDeliveries, nodeDeliveries } from './device-deliveries.ts';
@@ -29,7 +29,7 @@ import type { QueueSizes, Refresh } from './queue-sizes.ts';
 const DEVICES_PER_CHECK = 256;
 const READ_CONCURRENCY = 16;
 
-/** See added/added-devices.ts. */
+/** See fleet/added/added-devices.ts. */
 export interface DeviceChanges {
   readonly problem: string | undefined;
   readonly settle: MqttDeviceAdmin['settle'];

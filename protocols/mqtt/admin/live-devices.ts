@@ -1,9 +1,9 @@
 // The state of this node's open connections, for the device list.
 import type { DeviceWill } from '../../port/index.ts';
 import type { Client, Context } from '../client.ts';
-import { activityOf } from '../devices/departure.ts';
-import type { LiveDevice, LiveQuery } from '../devices/directory.ts';
-import type { StoredWill } from '../state-records/session-records.ts';
+import { activityOf } from '../fleet/devices/departure.ts';
+import type { LiveDevice, LiveQuery } from '../fleet/devices/directory.ts';
+import type { StoredWill } from '../sessions/state-records/session-records.ts';
 import type { QueueSizes } from './queue-sizes.ts';
 import { liveSubscriptions } from './subscriptions.ts';
 

@@ -6,9 +6,9 @@ import { deviceTopicsOf } from '../../mapping/device-topics.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
 import { offsetBefore } from '../../records/lag.ts';
 import type { Context } from '../client.ts';
-import { preparedSubscription } from '../commands/command-filters.ts';
-import type { QueuedMessage } from '../reader/queues.ts';
-import { arrivalMs } from '../records/arrival-time.ts';
+import type { QueuedMessage } from '../delivery/backlog/queues.ts';
+import { preparedSubscription } from '../fleet/commands/command-filters.ts';
+import { arrivalMs } from '../wire/records/arrival-time.ts';
 
 /** A longer search continues in the background, and a later request reports its result. */
 const WAIT_MS = 500;

@@ -2,7 +2,7 @@
 
 import type { MessagingDirectory } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import { resolveDelayed } from '../system/direct-publish.ts';
+import { resolveDelayed } from '../server/system/direct-publish.ts';
 import { createClientAdmin } from './clients.ts';
 import { createDeviceAdmin, type DeviceChanges } from './devices.ts';
 import { createMappingAdmin } from './mappings.ts';

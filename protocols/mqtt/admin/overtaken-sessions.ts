@@ -2,7 +2,7 @@
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Context } from '../client.ts';
-import { isUnused } from '../state-records/session-records.ts';
+import { isUnused } from '../sessions/state-records/session-records.ts';
 
 /** A longer search continues in the background, and a later request reports its result. */
 const WAIT_MS = 200;

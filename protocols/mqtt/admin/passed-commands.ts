@@ -1,9 +1,9 @@
 // Tells whether a stored session has left a command behind.
 import { matchesFilter } from '../../mapping/topic-filter.ts';
 import type { PlainCommand } from '../../port/devices.ts';
-import type { SessionContents } from '../persistence/session-store.ts';
-import type { LogPosition } from '../state-records/log-positions.ts';
-import { isSamePosition } from '../state-records/stamped-position.ts';
+import type { SessionContents } from '../sessions/persistence/session-store.ts';
+import type { LogPosition } from '../sessions/state-records/log-positions.ts';
+import { isSamePosition } from '../sessions/state-records/stamped-position.ts';
 
 /** See `MqttDeviceAdmin.isPast`. */
 export function isPast(

@@ -8,11 +8,11 @@ import type {
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import { MqttError } from '../errors.ts';
-import type { WillPacket } from '../packets/connect.ts';
-import { MessageProperties } from '../packets/message-properties.ts';
-import { PROPERTY, PROPERTY_SCOPE } from '../packets/properties.ts';
 import { REASON } from '../reason-codes.ts';
-import { publishDirectly } from '../system/direct-publish.ts';
+import { publishDirectly } from '../server/system/direct-publish.ts';
+import type { WillPacket } from '../wire/packets/connect.ts';
+import { MessageProperties } from '../wire/packets/message-properties.ts';
+import { PROPERTY, PROPERTY_SCOPE } from '../wire/packets/properties.ts';
 
 const DEFAULT_CLIENT_ID = '$admin';
 const STRING_BYTES_MAX = 65_535;

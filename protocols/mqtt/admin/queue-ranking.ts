@@ -3,7 +3,7 @@
 
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Context } from '../client.ts';
-import type { IndexEntry } from '../persistence/session-index.ts';
+import type { IndexEntry } from '../sessions/persistence/session-index.ts';
 import type { QueueSizes, Refresh } from './queue-sizes.ts';
 
 /** A request spends this long on counts that are recent, and on those that are missing or outdated. */

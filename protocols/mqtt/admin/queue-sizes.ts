@@ -4,9 +4,9 @@ import { mappingOf } from '../../mapping/hub-mapping.ts';
 import type { Scope } from '../../mapping/scopes.ts';
 import type { Partition, QueueSize } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import type { SessionContents } from '../persistence/session-store.ts';
-import type { Forecast, Queue, QueueCount } from '../reader/queues.ts';
-import type { Session } from '../session/session.ts';
+import type { Forecast, Queue, QueueCount } from '../delivery/backlog/queues.ts';
+import type { Session } from '../sessions/live/session.ts';
+import type { SessionContents } from '../sessions/persistence/session-store.ts';
 
 /** The longest queue whose records are read to count it: for one session, and for each row of a list. */
 export const READ_MAX = { detail: 1000, row: 16 } as const;

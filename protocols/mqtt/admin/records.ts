@@ -3,10 +3,10 @@ import { messageAgeMs } from '../../../storage/base/wall-time.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
 import type { MessageProperties, MqttRecordReader } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import { PROPERTY } from '../packets/properties.ts';
-import type { QoS } from '../packets/publish.ts';
-import { MessageView } from '../records/message-view.ts';
-import { readUser } from '../records/record-mapping.ts';
+import { PROPERTY } from '../wire/packets/properties.ts';
+import type { QoS } from '../wire/packets/publish.ts';
+import { MessageView } from '../wire/records/message-view.ts';
+import { readUser } from '../wire/records/record-mapping.ts';
 
 export function createRecordReader({ hub, mappings }: Context): MqttRecordReader {
   return {

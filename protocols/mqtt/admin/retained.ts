@@ -11,8 +11,8 @@ import type {
   RetainedPage,
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import type { RetainedTopic } from '../retained/topic-index.ts';
-import { hasExpired } from '../retained/topic-index.ts';
+import type { RetainedTopic } from '../delivery/retained/topic-index.ts';
+import { hasExpired } from '../delivery/retained/topic-index.ts';
 import { nameMatcher, SmallestNames } from './name-page.ts';
 
 /** Index nodes visited per event-loop iteration. */

@@ -8,10 +8,10 @@ import type {
   Topics,
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import type { Losses } from '../reader/queues.ts';
-import type { Session } from '../session/session.ts';
-import type { LogPosition } from '../state-records/log-positions.ts';
-import { topicPartitionKey } from '../state-records/log-positions.ts';
+import type { Losses } from '../delivery/backlog/queues.ts';
+import type { Session } from '../sessions/live/session.ts';
+import type { LogPosition } from '../sessions/state-records/log-positions.ts';
+import { topicPartitionKey } from '../sessions/state-records/log-positions.ts';
 import { reportedExpirySeconds } from './clients.ts';
 import { pageOfNames } from './name-page.ts';
 import type { QueueSizes } from './queue-sizes.ts';

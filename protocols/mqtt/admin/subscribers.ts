@@ -3,8 +3,8 @@
 import { isShared } from '../../mapping/topic-filter.ts';
 import type { MqttMappingAdmin, MqttSubscriberAdmin, Partition } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import type { Session } from '../session/session.ts';
-import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
+import type { Session } from '../sessions/live/session.ts';
+import { type LogPosition, topicPartitionKey } from '../sessions/state-records/log-positions.ts';
 import { pageOfNames } from './name-page.ts';
 import type { QueueSizes } from './queue-sizes.ts';
 

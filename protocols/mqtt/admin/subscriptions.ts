@@ -8,9 +8,9 @@ import type {
   SubscriptionView,
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import type { Session } from '../session/session.ts';
-import { SharedGroup } from '../share/share-group.ts';
-import type { StoredSubscription } from '../state-records/subscription-record.ts';
+import { SharedGroup } from '../delivery/share/share-group.ts';
+import type { Session } from '../sessions/live/session.ts';
+import type { StoredSubscription } from '../sessions/state-records/subscription-record.ts';
 import { byCodeUnits, SmallestNames } from './name-page.ts';
 
 /** Clients examined per page. Each offline client costs one log read. */

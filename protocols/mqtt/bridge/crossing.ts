@@ -2,7 +2,7 @@
 import { VIA_PROPERTY } from '../../mapping/bridge-names.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
 import type { BridgeDirection, BridgeOptions, Hub, MessageProblem } from '../../port/index.ts';
-import { PROPERTY } from '../packets/properties.ts';
+import { PROPERTY } from '../wire/packets/properties.ts';
 import { loopMarkers } from './identity.ts';
 import { type Message, type Property, textProperty } from './message.ts';
 

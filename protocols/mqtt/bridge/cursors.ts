@@ -1,9 +1,9 @@
 // Reads and moves the position of a bridge's local session while it is connected.
 import type { BridgePosition } from '../../port/index.ts';
-import type { Dispatchers } from '../delivery/dispatchers.ts';
-import { AWAIT } from '../session/in-flight.ts';
-import type { Session } from '../session/session.ts';
-import { topicPartitionKey } from '../state-records/log-positions.ts';
+import type { Dispatchers } from '../delivery/dispatch/dispatchers.ts';
+import { AWAIT } from '../sessions/live/in-flight.ts';
+import type { Session } from '../sessions/live/session.ts';
+import { topicPartitionKey } from '../sessions/state-records/log-positions.ts';
 
 /** The messages in flight, except those at QoS 2 that only await PUBCOMP. */
 function unreceived({ durable, inFlight }: Session) {

@@ -2,11 +2,11 @@
 // connection, so the session stores and recovers their state as it does for any client.
 import type { AppendRejected, Published } from '../../port/index.ts';
 import type { ConnectedClient } from '../client.ts';
-import { confirmRetained } from '../handlers/publish.ts';
 import { REASON } from '../reason-codes.ts';
-import { AWAIT } from '../session/in-flight.ts';
-import type { SessionPersistence } from '../session/session-persistence.ts';
-import type { Exchange } from '../system/direct-publish.ts';
+import { confirmRetained } from '../server/handlers/publish.ts';
+import type { Exchange } from '../server/system/direct-publish.ts';
+import { AWAIT } from '../sessions/live/in-flight.ts';
+import type { SessionPersistence } from '../sessions/live/session-persistence.ts';
 import type { Message } from './message.ts';
 
 const WRITTEN: Published = {};

@@ -5,9 +5,14 @@ import { DELAY_TOPIC } from '../../records/delay-topic.ts';
 import { isRetriableAppend } from '../../writes/error-classes.ts';
 import type { Context } from '../client.ts';
 import { MqttError } from '../errors.ts';
-import { MessageProperties } from '../packets/message-properties.ts';
-import { PROPERTY_SCOPE } from '../packets/properties.ts';
-import { type Author, type DirectMessage, type Exchange, publishDirectly } from '../system/direct-publish.ts';
+import {
+  type Author,
+  type DirectMessage,
+  type Exchange,
+  publishDirectly,
+} from '../server/system/direct-publish.ts';
+import { MessageProperties } from '../wire/packets/message-properties.ts';
+import { PROPERTY_SCOPE } from '../wire/packets/properties.ts';
 import type { Crossing } from './crossing.ts';
 import type { Exchanges } from './exchanges.ts';
 import { joinProperties, type Message } from './message.ts';

@@ -1,16 +1,16 @@
 // The PUBLISH packets that cross a bridge. mqtt-packet holds user properties in an object, which loses their order, so
 // properties are kept here as a list of encoded values.
 import { malformed } from '../errors.ts';
-import { PACKET_TYPE } from '../packets/framing.ts';
-import { PROPERTY, PROPERTY_RULES } from '../packets/properties.ts';
+import { PACKET_TYPE } from '../wire/packets/framing.ts';
+import { PROPERTY, PROPERTY_RULES } from '../wire/packets/properties.ts';
 import {
   publishBounds,
   type QoS,
   readPublish,
   variableByteIntegerLength,
   writeVariableByteInteger,
-} from '../packets/publish.ts';
-import { DUP } from '../packets/publish-writer.ts';
+} from '../wire/packets/publish.ts';
+import { DUP } from '../wire/packets/publish-writer.ts';
 import type { RawPacket } from './raw-packets.ts';
 
 export interface Property {

@@ -3,10 +3,10 @@
 
 import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import type { BridgeOptions, Hub, Timer } from '../../port/index.ts';
-import { PACKET_TYPE } from '../packets/framing.ts';
-import type { QoS } from '../packets/publish.ts';
 import { describeReason, isFailure, REASON } from '../reason-codes.ts';
-import { keptTimeMs } from '../records/arrival-time.ts';
+import { PACKET_TYPE } from '../wire/packets/framing.ts';
+import type { QoS } from '../wire/packets/publish.ts';
+import { keptTimeMs } from '../wire/records/arrival-time.ts';
 import type { Crossing } from './crossing.ts';
 import type { Exchanges } from './exchanges.ts';
 import type { LocalLink } from './local-session.ts';

@@ -1,6 +1,6 @@
 // A receiver may close the connection over a control character or a noncharacter in any string (section 1.5.4), and
 // Mosquitto does. Resending such a message would block the bridge forever.
-import { PROPERTY } from '../packets/properties.ts';
+import { PROPERTY } from '../wire/packets/properties.ts';
 import { type Property, textProperty, textsOf } from './message.ts';
 
 const DISALLOWED_CHARACTERS = /[\p{Control}\p{Noncharacter_Code_Point}]/gu;

@@ -1,8 +1,8 @@
 // Splits a broker's output into packets, and skips the body of an oversized PUBLISH without buffering it.
 import mqttPacket, { type Packet } from 'mqtt-packet';
 import { malformed } from '../errors.ts';
-import { FRAME, findFrame, PACKET_TYPE } from '../packets/framing.ts';
-import { InputBuffer } from '../packets/input-buffer.ts';
+import { FRAME, findFrame, PACKET_TYPE } from '../wire/packets/framing.ts';
+import { InputBuffer } from '../wire/packets/input-buffer.ts';
 
 /** The longest topic name and a packet identifier. */
 const PUBLISH_HEAD_BYTES = 2 + 65_535 + 2;

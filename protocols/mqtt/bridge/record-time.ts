@@ -1,8 +1,9 @@
 // Carries the time of a record across a bridge. The source hub's session adds it under a reserved name, and the bridge
 // renames it to the property with which a publisher chooses a timestamp.
-import { RECORD_TIME_PROPERTY } from '../output/message-output.ts';
-import { PROPERTY } from '../packets/properties.ts';
-import { TIMESTAMP_PROPERTY } from '../publish/timestamp.ts';
+
+import { TIMESTAMP_PROPERTY } from '../sessions/publish/timestamp.ts';
+import { RECORD_TIME_PROPERTY } from '../wire/output/message-output.ts';
+import { PROPERTY } from '../wire/packets/properties.ts';
 import { type Message, type Property, textProperty } from './message.ts';
 
 const encodedName = (name: string) => textProperty(PROPERTY.USER_PROPERTY, [name]).value;

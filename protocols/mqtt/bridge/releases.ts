@@ -1,6 +1,6 @@
 // Completes the outbound QoS 2 exchanges of one connection with PUBREL and PUBCOMP.
 import { UNRELEASED_PROPERTY } from '../../mapping/bridge-names.ts';
-import type { LocalClient } from '../system/local-client.ts';
+import type { LocalClient } from '../server/system/local-client.ts';
 import type { Exchanges } from './exchanges.ts';
 import type { RemoteConnection } from './remote-connection.ts';
 import type { Capabilities, RemoteQos } from './remote-qos.ts';

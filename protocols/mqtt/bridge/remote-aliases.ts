@@ -1,5 +1,5 @@
 // The topic aliases (section 3.3.2.3.4) of one connection to a remote broker.
-import { PROPERTY } from '../packets/properties.ts';
+import { PROPERTY } from '../wire/packets/properties.ts';
 import type { Message } from './message.ts';
 
 /** The size of the Topic Alias property. */

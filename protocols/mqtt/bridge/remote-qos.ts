@@ -3,8 +3,8 @@
 import type { IConnackPacket } from 'mqtt-packet';
 import { allowsFeature } from '../../cluster/feature-level.ts';
 import type { BridgeOptions, Hub } from '../../port/index.ts';
-import type { QoS } from '../packets/publish.ts';
 import { REFUSALS_PROPERTY } from '../reason-codes.ts';
+import type { QoS } from '../wire/packets/publish.ts';
 
 export type Capabilities = NonNullable<IConnackPacket['properties']>;
 

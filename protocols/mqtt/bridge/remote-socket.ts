@@ -13,7 +13,7 @@ import { readClientTlsFiles } from '../../net/tls-files.ts';
 import { webSocketLibrary } from '../../net/websocket/library.ts';
 import { WebSocketStream } from '../../net/websocket/stream.ts';
 import type { BridgeOptions } from '../../port/index.ts';
-import { REMAINING_LENGTH_MAX } from '../packets/publish.ts';
+import { REMAINING_LENGTH_MAX } from '../wire/packets/publish.ts';
 
 interface RemoteSocket {
   readonly stream: Duplex;

@@ -9,7 +9,7 @@ import { matchesFilter } from '../../mapping/topic-filter.ts';
 import type { BridgeOptions, RetainedCheckView } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import { describeReason, isFailure } from '../reason-codes.ts';
-import type { Author } from '../system/direct-publish.ts';
+import type { Author } from '../server/system/direct-publish.ts';
 import type { Crossing } from './crossing.ts';
 import { Inbound } from './inbound.ts';
 import type { Message } from './message.ts';

@@ -3,8 +3,8 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { openSegment, statSegment } from '../../../storage/compressed/either-form.ts';
 import { nodeFileSystem } from '../../../storage/index.ts';
+import { openSegment, statSegment } from '../../../storage/zstd-files/either-form.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
 import { copyOver, filesOf, PARTITIONS, Site } from './site.ts';
 

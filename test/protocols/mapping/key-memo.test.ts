@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { KeyMemo } from '../../../protocols/mapping/key-memo.ts';
 import { Mappings } from '../../../protocols/mapping/mappings.ts';
 import { BatchCursor, DetachedBatch } from '../../../storage/index.ts';
-import { indexedPartition } from '../mqtt/last/index-fixture.ts';
+import { indexedPartition } from '../mqtt/delivery/last/index-fixture.ts';
 
 function batchOf(keys: readonly (string | null)[], extra?: 'header' | 'attribute'): BatchCursor {
   const batch = new DetachedBatch();

@@ -7,7 +7,7 @@ import { RecordTopic } from '../../../protocols/mapping/record-topic.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { connect, publish, subscribe } from '../../helpers/mqtt-operations.ts';
 import { captureCommand } from '../../src/cli/run-command.ts';
-import { leave, PERSISTENT } from '../mqtt/persistence/sessions-fixture.ts';
+import { leave, PERSISTENT } from '../mqtt/sessions/persistence/sessions-fixture.ts';
 import { BASE, rule, startMappedHub } from './hub-fixture.ts';
 import { mappingRule } from './rule-fixture.ts';
 

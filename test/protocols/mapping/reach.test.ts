@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { Mappings } from '../../../protocols/mapping/mappings.ts';
 import { filterPattern, rulesReaching } from '../../../protocols/mapping/reach.ts';
 import type { MappingRule } from '../../../protocols/mapping/rule.ts';
-import { naiveMatches } from '../mqtt/subscriptions/naive-matcher.ts';
+import { naiveMatches } from '../mqtt/sessions/subscriptions/naive-matcher.ts';
 import { mappingRule } from './rule-fixture.ts';
 
 const RULES: readonly MappingRule[] = [

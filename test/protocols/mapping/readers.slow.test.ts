@@ -6,7 +6,7 @@ import type { RawMqtt } from '../../helpers/raw-mqtt.ts';
 import { SinkEndpoint } from '../../helpers/sink-endpoint.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { sinkToml } from '../../src/features/sinks/sink-hub.ts';
-import { leave, PERSISTENT } from '../mqtt/persistence/sessions-fixture.ts';
+import { leave, PERSISTENT } from '../mqtt/sessions/persistence/sessions-fixture.ts';
 import { BASE, type KafkaRecord, type MappedHub, rule, startMappedHub } from './hub-fixture.ts';
 
 const DELIVERY = ['live', 'offline', 'replay', 'shared', 'retained', '$last', 'queue'] as const;

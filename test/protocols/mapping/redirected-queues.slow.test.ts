@@ -5,7 +5,7 @@ import { PARTITIONS_MAX } from '../../../src/features/queues/limits.ts';
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { connect, subscribe } from '../../helpers/mqtt-operations.ts';
-import { leave } from '../mqtt/persistence/sessions-fixture.ts';
+import { leave } from '../mqtt/sessions/persistence/sessions-fixture.ts';
 import { BASE, type MappedHub, startMappedHub } from './hub-fixture.ts';
 
 const JOB = { topic: 'enriched', headers: { 'mqtt.topic': 'jobs/1' } };

@@ -6,7 +6,7 @@ import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { connect, publish, subscribe } from '../../helpers/mqtt-operations.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { captureCommand } from '../../src/cli/run-command.ts';
-import { leave, PERSISTENT } from '../mqtt/persistence/sessions-fixture.ts';
+import { leave, PERSISTENT } from '../mqtt/sessions/persistence/sessions-fixture.ts';
 import { BASE, listeners, produceTo, readSeries, rule, startMappedHub } from './hub-fixture.ts';
 
 const INVALID_RECORD = 87;

@@ -12,7 +12,7 @@ import {
   topicOfDottedName,
   unescapeTopicPart,
 } from '../../../protocols/mapping/topic-escape.ts';
-import { naiveMatches } from '../mqtt/subscriptions/naive-matcher.ts';
+import { naiveMatches } from '../mqtt/sessions/subscriptions/naive-matcher.ts';
 import { mappingRule } from './rule-fixture.ts';
 
 function toKafka(rules: readonly MappingRule[], mqttTopic: string, clientId = 'c1') {

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { Mappings } from '../../../protocols/mapping/mappings.ts';
-import { Routes } from '../../../protocols/mqtt/publish/routes.ts';
-import { MatchCache } from '../../../protocols/mqtt/subscriptions/deliveries.ts';
+import { Routes } from '../../../protocols/mqtt/sessions/publish/routes.ts';
+import { MatchCache } from '../../../protocols/mqtt/sessions/subscriptions/deliveries.ts';
 import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
 import { startHub } from '../../helpers/hub.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';

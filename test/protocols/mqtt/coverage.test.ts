@@ -1,9 +1,9 @@
 // Checks the reference tables of MQTT against the source. test/docs/reference.test.ts checks that the pages hold them.
 import { readdirSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { HANDLERS } from '../../../protocols/mqtt/handlers/handlers.ts';
-import { PACKET_TYPE } from '../../../protocols/mqtt/packets/framing.ts';
 import { REASON } from '../../../protocols/mqtt/reason-codes.ts';
+import { HANDLERS } from '../../../protocols/mqtt/server/handlers/handlers.ts';
+import { PACKET_TYPE } from '../../../protocols/mqtt/wire/packets/framing.ts';
 import { hookOnlyReasons, reasonTable } from './coverage-tables.ts';
 
 it('every packet that a client may send after CONNECT has a handler', () => {

@@ -1,5 +1,5 @@
 import { beforeEach, expect, it } from 'vitest';
-import { DeviceClocks, TRACKED_MAX } from '../../../protocols/mqtt/publish/device-clocks.ts';
+import { DeviceClocks, TRACKED_MAX } from '../../../protocols/mqtt/sessions/publish/device-clocks.ts';
 import { deviceClockProblem } from '../../../src/admin/monitoring/device-clock-problem.ts';
 
 const MINUTE = 60_000;

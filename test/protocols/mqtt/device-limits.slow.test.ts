@@ -12,8 +12,8 @@ import { startSecureHub } from '../../helpers/secure-hub.ts';
 import { minutesUntilProbe } from '../../helpers/tcp-probes.ts';
 import { untilTrue } from '../../helpers/wait.ts';
 import { serve } from './front-end-fixture.ts';
-import { ping } from './persistence/sessions-fixture.ts';
-import { listener } from './security/fixture.ts';
+import { listener } from './server/security/fixture.ts';
+import { ping } from './sessions/persistence/sessions-fixture.ts';
 
 it('accepts the largest CONNECT of a modem', async () => {
   const { client } = await serve();

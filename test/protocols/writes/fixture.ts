@@ -14,8 +14,8 @@ import { untilSummary } from '../../src/features/delayed/fixture.ts';
 import { sinkToml, viewOf } from '../../src/features/sinks/sink-hub.ts';
 import { api, produceOf } from '../kafka/kafka-requests.ts';
 import { lengthPrefixed, rawBatch, rawRecord, zigzag } from '../kafka/records/raw-batch.ts';
-import { passwordOf } from '../mqtt/security/credentials.ts';
-import { disconnect, listener } from '../mqtt/security/fixture.ts';
+import { passwordOf } from '../mqtt/server/security/credentials.ts';
+import { disconnect, listener } from '../mqtt/server/security/fixture.ts';
 
 export const DEAD_LETTER_TOPIC = 'errors.deadletterqueue.topic.name';
 export const COPY_RECORDS = 'errors.deadletterqueue.copy.record.enable';

@@ -9,7 +9,7 @@ import { eventually } from '../../helpers/wait.ts';
 import { acl, startMockService } from '../../src/security/http-logins/mock-service.ts';
 import { api, fetchOf } from '../kafka/kafka-requests.ts';
 import { lengthPrefixed, rawBatch, rawRecord, zigzag } from '../kafka/records/raw-batch.ts';
-import { credentials } from '../mqtt/security/fixture.ts';
+import { credentials } from '../mqtt/server/security/fixture.ts';
 import { encodeRecord, MESSAGE, recordsOf, startWritesHub, store } from './fixture.ts';
 
 const service = await startMockService();

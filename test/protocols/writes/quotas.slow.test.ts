@@ -11,7 +11,7 @@ import { acl, startMockService } from '../../src/security/http-logins/mock-servi
 import { whenCalled } from '../kafka/kafka-fixture.ts';
 import { api } from '../kafka/kafka-requests.ts';
 import { rawBatch } from '../kafka/records/raw-batch.ts';
-import { credentials, disconnect } from '../mqtt/security/fixture.ts';
+import { credentials, disconnect } from '../mqtt/server/security/fixture.ts';
 import {
   COPY_RECORDS,
   DEAD_LETTER_TOPIC,

@@ -3,7 +3,7 @@ import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Meter } from '../../../src/security/quotas/meter.ts';
 import { connect } from '../../helpers/mqtt-operations.ts';
 import { eventually } from '../../helpers/wait.ts';
-import { disconnect } from '../mqtt/security/fixture.ts';
+import { disconnect } from '../mqtt/server/security/fixture.ts';
 import { MESSAGE, type Message, recordsOf, startWritesHub, VALIDATED } from './fixture.ts';
 
 /**

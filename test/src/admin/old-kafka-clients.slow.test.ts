@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { SkippingClock } from '../../helpers/clocks.ts';
 import { KafkaSocket } from '../../helpers/kafka-socket.ts';
 import { startSecureHub } from '../../helpers/secure-hub.ts';
-import { listener } from '../../protocols/mqtt/security/fixture.ts';
+import { listener } from '../../protocols/mqtt/server/security/fixture.ts';
 
 const [PRODUCE, FETCH, METADATA] = [0, 1, 3];
 

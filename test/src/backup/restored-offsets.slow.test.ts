@@ -8,7 +8,7 @@ import { recordingLogger } from '../../helpers/hub.ts';
 import { kafkajsOn } from '../../helpers/kafka-clients.ts';
 import { connect, publish, subscribe } from '../../helpers/mqtt-operations.ts';
 import { polylog } from '../../helpers/volume-pool.ts';
-import { leave, message, PERSISTENT } from '../../protocols/mqtt/persistence/sessions-fixture.ts';
+import { leave, message, PERSISTENT } from '../../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import * as clusters from '../cluster/backup-fixture.ts';
 import { offline } from '../cluster/operations/fixture.ts';
 import {

@@ -2,8 +2,8 @@
 import fs from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { RetainedTable } from '../../../protocols/mqtt/retained/retained-table.ts';
-import { SESSIONS_TOPIC } from '../../../protocols/mqtt/state-records/session-records.ts';
+import { RetainedTable } from '../../../protocols/mqtt/delivery/retained/retained-table.ts';
+import { SESSIONS_TOPIC } from '../../../protocols/mqtt/sessions/state-records/session-records.ts';
 import { migrateToCluster } from '../../../src/cluster/offline/migration.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
 import { connectMetadata } from '../../../src/lifecycle/cluster-member.ts';

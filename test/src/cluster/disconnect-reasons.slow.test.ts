@@ -1,7 +1,7 @@
 // A disconnection's reason survives a change of its coordinator, however soon that follows.
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { ClientEvents } from '../../../protocols/mqtt/devices/client-events.ts';
-import { DeviceStore } from '../../../protocols/mqtt/devices/device-store.ts';
+import { ClientEvents } from '../../../protocols/mqtt/fleet/devices/client-events.ts';
+import { DeviceStore } from '../../../protocols/mqtt/fleet/devices/device-store.ts';
 import { callApi } from '../../cluster/backups/workload.ts';
 import type { TestCluster } from '../../helpers/cluster.ts';
 import { connect } from '../../helpers/mqtt-operations.ts';

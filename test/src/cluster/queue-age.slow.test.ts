@@ -7,7 +7,7 @@ import { startHub, type TestHub } from '../../helpers/hub.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { connect, subscribe } from '../../helpers/mqtt-operations.ts';
 import { produceTo } from '../../protocols/mapping/hub-fixture.ts';
-import { leave, message, PERSISTENT } from '../../protocols/mqtt/persistence/sessions-fixture.ts';
+import { leave, message, PERSISTENT } from '../../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 
 const AHEAD_MS = 2 * 3_600_000;
 const AGE_MAX_MS = 30_000;

@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { Partition, RecordWriter } from '../../../protocols/port/index.ts';
 import { subscribe } from '../../helpers/mqtt-operations.ts';
-import { message } from '../../protocols/mqtt/persistence/sessions-fixture.ts';
 import { RoamingCluster } from '../../protocols/mqtt/roaming/roaming-fixture.ts';
+import { message } from '../../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import { createTopic } from './records.ts';
 
 const LEADER = 1;

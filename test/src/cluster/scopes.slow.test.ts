@@ -6,7 +6,7 @@ import { acknowledge, PATIENT } from '../../end-to-end/commands-fixture.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { connect, subscribe } from '../../helpers/mqtt-operations.ts';
 import { listeners, produceTo } from '../../protocols/mapping/hub-fixture.ts';
-import { leave, PERSISTENT } from '../../protocols/mqtt/persistence/sessions-fixture.ts';
+import { leave, PERSISTENT } from '../../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 
 vi.setConfig({ testTimeout: 60_000, hookTimeout: 120_000 });
 

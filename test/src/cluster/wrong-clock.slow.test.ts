@@ -5,7 +5,7 @@ import { callApi } from '../../cluster/backups/workload.ts';
 import { SkippingClock } from '../../helpers/clocks.ts';
 import { startCluster } from '../../helpers/cluster.ts';
 import { connect, publish, subscribe } from '../../helpers/mqtt-operations.ts';
-import { leave, message } from '../../protocols/mqtt/persistence/sessions-fixture.ts';
+import { leave, message } from '../../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import { captureCommand } from '../cli/run-command.ts';
 
 const HOUR = 3_600_000;

@@ -7,8 +7,8 @@ import { readRanges } from '../../../protocols/records/read-ranges.ts';
 import { prepareSideCopy } from '../../../protocols/writes/side-copy.ts';
 import { HEADER_PREFIX } from '../../../src/features/queues/dead-letters.ts';
 import { writeDeadLetter } from '../../../src/features/sinks/dead-letters.ts';
-import { openSegment } from '../../../storage/compressed/either-form.ts';
 import { nodeFileSystem } from '../../../storage/files/file-system.ts';
+import { openSegment } from '../../../storage/zstd-files/either-form.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { type Fleet, PASSWORD, rule } from '../customers/fixture.ts';
 

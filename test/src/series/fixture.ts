@@ -2,7 +2,7 @@
 import assert from 'node:assert';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { encodeAttributes } from '../../../protocols/mqtt/records/record-mapping.ts';
+import { encodeAttributes } from '../../../protocols/mqtt/wire/records/record-mapping.ts';
 import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
 import { startSecureHub } from '../../helpers/secure-hub.ts';
 import { eventually } from '../../helpers/wait.ts';

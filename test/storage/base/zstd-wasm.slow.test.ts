@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { Decoder, Encoder } from '@toondepauw/node-zstd';
 import { expect, it } from 'vitest';
 import { loadWasmZstd } from '../../../storage/base/zstd-wasm.ts';
-import { BlockTable } from '../../../storage/compressed/compressed-format.ts';
+import { BlockTable } from '../../../storage/zstd-files/compressed-format.ts';
 
 const wasm = loadWasmZstd();
 const text = (bytes) => Buffer.alloc(bytes, '{"device":"pump-7","celsius":21.5}');

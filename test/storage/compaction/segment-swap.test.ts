@@ -3,7 +3,7 @@ import { emptyInspectionTotals, Findings } from '../../../storage/inspect/findin
 import { verifyLog } from '../../../storage/inspect/verify.ts';
 import { append, PARTITION, record } from '../../helpers/store-fixture.ts';
 import { readings } from '../compression/compressing-log.ts';
-import { AgedLog } from '../merging/aged-log.ts';
+import { AgedLog } from './aged-log.ts';
 
 async function mergeableLog(): Promise<AgedLog> {
   const aged = await new AgedLog().open();

@@ -2,14 +2,6 @@
 import { Encoder } from '@toondepauw/node-zstd';
 import { expect, it } from 'vitest';
 import { crc32c } from '../../../storage/base/crc32c.ts';
-import {
-  BlockTable,
-  checksumOf,
-  decodeHeader,
-  directoryBytes,
-  encodeDirectories,
-  tableBytes,
-} from '../../../storage/compressed/compressed-format.ts';
 import { decompressLog } from '../../../storage/inspect/index.ts';
 import { verifySegment } from '../../../storage/repair/verification.ts';
 import {
@@ -18,6 +10,14 @@ import {
   Throttle,
   truncateReplica,
 } from '../../../storage/replica/index.ts';
+import {
+  BlockTable,
+  checksumOf,
+  decodeHeader,
+  directoryBytes,
+  encodeDirectories,
+  tableBytes,
+} from '../../../storage/zstd-files/compressed-format.ts';
 import { codeOf, PARTITION } from '../../helpers/store-fixture.ts';
 import { BLOCK_BYTES, type CompressingLog, filledLog, readings } from './compressing-log.ts';
 

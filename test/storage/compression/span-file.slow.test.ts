@@ -2,11 +2,11 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { BlockTable } from '../../../storage/compressed/compressed-format.ts';
-import { openSegment } from '../../../storage/compressed/either-form.ts';
-import * as zstd from '../../../storage/compressed/zstd.ts';
 import { nodeFileSystem } from '../../../storage/files/file-system.ts';
 import { openSpanFile, prepareSpan, spanSourceOf } from '../../../storage/read/span-file.ts';
+import { BlockTable } from '../../../storage/zstd-files/compressed-format.ts';
+import { openSegment } from '../../../storage/zstd-files/either-form.ts';
+import * as zstd from '../../../storage/zstd-files/zstd.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { BLOCK_BYTES, filledLog, readings } from './compressing-log.ts';
 

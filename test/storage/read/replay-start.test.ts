@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { record, write } from '../../helpers/store-fixture.ts';
-import { AgedLog } from '../merging/aged-log.ts';
+import { AgedLog } from '../compaction/aged-log.ts';
 
 const HOUR = 3_600_000;
 

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { serve } from '../front-end-fixture.ts';
-import { message, ping } from '../persistence/sessions-fixture.ts';
+import { message, ping } from '../sessions/persistence/sessions-fixture.ts';
 
 const STATE = '$SYS/broker/connection/edge.up/state';
 const BRIDGE = {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { keptTimeMs } from '../../../../protocols/mqtt/records/arrival-time.ts';
+import { keptTimeMs } from '../../../../protocols/mqtt/wire/records/arrival-time.ts';
 
 const NOW_MS = Date.UTC(2026, 6, 1);
 const HOUR_MS = 3_600_000;

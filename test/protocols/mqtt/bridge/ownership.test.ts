@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { LocalSessions } from '../../../../protocols/mqtt/standalone/local-sessions.ts';
+import { LocalSessions } from '../../../../protocols/mqtt/server/standalone/local-sessions.ts';
 import type { BridgeOptions } from '../../../../protocols/port/index.ts';
 import { serve } from '../front-end-fixture.ts';
 

@@ -12,7 +12,7 @@ import { nextTurn } from '../../../../storage/base/event-loop.ts';
 import { createCertificates } from '../../../helpers/certificates.ts';
 import { connectPacket, publishPacket } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
-import { PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
+import { PERSISTENT, ping } from '../sessions/persistence/sessions-fixture.ts';
 import { RoamingCluster } from './roaming-fixture.ts';
 
 vi.setConfig({ testTimeout: 30_000, hookTimeout: 30_000 });

@@ -8,7 +8,7 @@ import { startPoorLink } from '../../../helpers/poor-link.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
 import { StallFreeClock } from '../../../helpers/stall-free-clock.ts';
-import { message } from '../persistence/sessions-fixture.ts';
+import { message } from '../sessions/persistence/sessions-fixture.ts';
 import { RoamingCluster } from './roaming-fixture.ts';
 
 // Each test also starts four hubs.

@@ -1,10 +1,10 @@
 // Session writes that a whole fleet causes at once.
 import { expect, it, vi } from 'vitest';
-import { ClusterAttachment } from '../../../../protocols/mqtt/cluster/sessions/attachment.ts';
-import { CoordinatorClient } from '../../../../protocols/mqtt/cluster/sessions/coordinator-client.ts';
-import type { Requester } from '../../../../protocols/mqtt/cluster/sessions/request-window.ts';
-import { ConnectedSessions } from '../../../../protocols/mqtt/persistence/connected-sessions.ts';
-import type { DurableSession } from '../../../../protocols/mqtt/persistence/durable-session.ts';
+import { ConnectedSessions } from '../../../../protocols/mqtt/delivery/durable/connected-sessions.ts';
+import type { DurableSession } from '../../../../protocols/mqtt/delivery/durable/durable-session.ts';
+import { ClusterAttachment } from '../../../../protocols/mqtt/server/cluster/sessions/attachment.ts';
+import { CoordinatorClient } from '../../../../protocols/mqtt/server/cluster/sessions/coordinator-client.ts';
+import type { Requester } from '../../../../protocols/mqtt/server/cluster/sessions/request-window.ts';
 import { QUIET_BUDGET_MS } from '../../../../storage/base/work-scheduler.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
 import { turns } from '../../../helpers/turns.ts';

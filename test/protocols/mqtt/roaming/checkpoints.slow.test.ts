@@ -1,9 +1,9 @@
 // Sessions that roam in a cluster with enough partitions to use base snapshots and shared checkpoints.
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
-import { SharedCheckpoints } from '../../../../protocols/mqtt/persistence/shared-checkpoints.ts';
-import { CursorBases } from '../../../../protocols/mqtt/state-records/cursor-base.ts';
+import { SharedCheckpoints } from '../../../../protocols/mqtt/sessions/persistence/shared-checkpoints.ts';
+import { CursorBases } from '../../../../protocols/mqtt/sessions/state-records/cursor-base.ts';
 import { type Connected, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
-import { leave, message } from '../persistence/sessions-fixture.ts';
+import { leave, message } from '../sessions/persistence/sessions-fixture.ts';
 import { RoamingCluster } from './roaming-fixture.ts';
 
 vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 });

@@ -2,7 +2,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { Connection } from '../../../../protocols/mqtt/connection.ts';
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
-import { PERSISTENT } from '../persistence/sessions-fixture.ts';
+import { PERSISTENT } from '../sessions/persistence/sessions-fixture.ts';
 import { RoamingCluster, willOn } from './roaming-fixture.ts';
 
 it('disconnects a fleet over several turns, and every will is published', async () => {

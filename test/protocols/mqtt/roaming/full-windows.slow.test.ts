@@ -1,8 +1,8 @@
 // One client of a node whose windows of coordinator requests are full.
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
-import { CoordinatorClient } from '../../../../protocols/mqtt/cluster/sessions/coordinator-client.ts';
+import { CoordinatorClient } from '../../../../protocols/mqtt/server/cluster/sessions/coordinator-client.ts';
 import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
-import { leave, message, ping } from '../persistence/sessions-fixture.ts';
+import { leave, message, ping } from '../sessions/persistence/sessions-fixture.ts';
 import { RoamingCluster } from './roaming-fixture.ts';
 
 let nodes: RoamingCluster;

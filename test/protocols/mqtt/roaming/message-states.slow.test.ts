@@ -1,7 +1,7 @@
 // Each node remembers only its own latest outcomes, and `devices messages` merges them.
 import { expect, it, onTestFinished } from 'vitest';
 import { subscribe } from '../../../helpers/mqtt-operations.ts';
-import { leave, message, ping } from '../persistence/sessions-fixture.ts';
+import { leave, message, ping } from '../sessions/persistence/sessions-fixture.ts';
 import { RoamingCluster } from './roaming-fixture.ts';
 
 it('does not turn an acknowledged message back into a sent one', async () => {

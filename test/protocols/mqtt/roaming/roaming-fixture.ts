@@ -1,10 +1,10 @@
 // MQTT clients of an in-process cluster, and faults in the requests between its nodes.
 import { expect, onTestFinished, vi } from 'vitest';
-import { HolderNodes } from '../../../../protocols/mqtt/cluster/sessions/holder-nodes.ts';
+import { HolderNodes } from '../../../../protocols/mqtt/server/cluster/sessions/holder-nodes.ts';
 import type { PeerResult } from '../../../../protocols/port/index.ts';
 import { type ClusterOptions, startCluster, type TestCluster } from '../../../helpers/cluster.ts';
 import { type Connected, connect, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
-import { message, PERSISTENT } from '../persistence/sessions-fixture.ts';
+import { message, PERSISTENT } from '../sessions/persistence/sessions-fixture.ts';
 
 const mqttToml = (listenerKeys: string) => `
 anonymous = true

@@ -1,15 +1,15 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { inProcessPrincipal } from '../../../../protocols/access/principals.ts';
-import { DurableSession } from '../../../../protocols/mqtt/persistence/durable-session.ts';
-import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
+import { DurableSession } from '../../../../protocols/mqtt/delivery/durable/durable-session.ts';
+import { SessionStore } from '../../../../protocols/mqtt/sessions/persistence/session-store.ts';
 import { StorageError } from '../../../../storage/index.ts';
 import { PacedClock } from '../../../helpers/clocks.ts';
 import { type Connected, connectPacket, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { eventually } from '../../../helpers/wait.ts';
-import { leave, message, PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
-import { passwordOf } from '../security/credentials.ts';
-import { credentials } from '../security/fixture.ts';
+import { passwordOf } from '../server/security/credentials.ts';
+import { credentials } from '../server/security/fixture.ts';
+import { leave, message, PERSISTENT, ping } from '../sessions/persistence/sessions-fixture.ts';
 import { LOST, RoamingCluster, willOn } from './roaming-fixture.ts';
 
 vi.setConfig({ testTimeout: 30_000, hookTimeout: 30_000 });

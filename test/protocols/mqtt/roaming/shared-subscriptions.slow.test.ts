@@ -1,11 +1,11 @@
 // Shared subscriptions whose members and coordinator are on different nodes.
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
-import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
-import { Session } from '../../../../protocols/mqtt/session/session.ts';
+import { Session } from '../../../../protocols/mqtt/sessions/live/session.ts';
+import { SessionStore } from '../../../../protocols/mqtt/sessions/persistence/session-store.ts';
 import { HubStateTable } from '../../../../src/hub/state-tables.ts';
 import type { Connected } from '../../../helpers/mqtt-operations.ts';
 import { subscribe } from '../../../helpers/mqtt-operations.ts';
-import { leave, message, PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
+import { leave, message, PERSISTENT, ping } from '../sessions/persistence/sessions-fixture.ts';
 import { LOST, RoamingCluster } from './roaming-fixture.ts';
 
 let site: RoamingCluster;

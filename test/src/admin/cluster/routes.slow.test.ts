@@ -4,8 +4,13 @@ import { runCommandLine } from '../../../../src/cli/program.ts';
 import { startCluster } from '../../../helpers/cluster.ts';
 import { kafkajsOn } from '../../../helpers/kafka-clients.ts';
 import { subscribe } from '../../../helpers/mqtt-operations.ts';
-import { leave, message, PERSISTENT, ping } from '../../../protocols/mqtt/persistence/sessions-fixture.ts';
 import { LOST, RoamingCluster } from '../../../protocols/mqtt/roaming/roaming-fixture.ts';
+import {
+  leave,
+  message,
+  PERSISTENT,
+  ping,
+} from '../../../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 
 const PASSWORD = 'correct horse battery';
 const TOML = `

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { appendEvent } from '../../../../protocols/mqtt/events/event-record.ts';
+import { appendEvent } from '../../../../protocols/mqtt/sessions/events/event-record.ts';
 import { newCommandId } from '../../../../src/admin/commands/command-id.ts';
 import { ConcurrencyLimit } from '../../../../src/admin/http/request-limits.ts';
 import { SkippingClock } from '../../../helpers/clocks.ts';

@@ -1,6 +1,6 @@
 // Counting the receipts of a large group.
 import { expect, it, onTestFinished } from 'vitest';
-import { appendEvent } from '../../../../protocols/mqtt/events/event-record.ts';
+import { appendEvent } from '../../../../protocols/mqtt/sessions/events/event-record.ts';
 import { LogScanner } from '../../../../src/admin/commands/log-scan.ts';
 import { ReceiptReader } from '../../../../src/admin/commands/receipt-reader.ts';
 import { Tally } from '../../../../src/admin/commands/tally.ts';

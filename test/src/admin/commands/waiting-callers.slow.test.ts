@@ -2,7 +2,7 @@
 
 import { setMaxListeners } from 'node:events';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { appendEvent } from '../../../../protocols/mqtt/events/event-record.ts';
+import { appendEvent } from '../../../../protocols/mqtt/sessions/events/event-record.ts';
 import { LogScanner } from '../../../../src/admin/commands/log-scan.ts';
 import { PAUSE_MS, RECHECK_MS } from '../../../../src/admin/commands/receipt-feed.ts';
 import { ReceiptReader } from '../../../../src/admin/commands/receipt-reader.ts';

@@ -14,8 +14,8 @@ import { createCertificates } from '../../../helpers/certificates.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { connect, publish } from '../../../helpers/mqtt-operations.ts';
 import { TEST_ACTOR } from '../../../helpers/secure-hub.ts';
-import { passwordOf } from '../../../protocols/mqtt/security/credentials.ts';
-import { credentials, listener } from '../../../protocols/mqtt/security/fixture.ts';
+import { passwordOf } from '../../../protocols/mqtt/server/security/credentials.ts';
+import { credentials, listener } from '../../../protocols/mqtt/server/security/fixture.ts';
 import { MODES, type ProblemSite, startSite } from './problem-site.ts';
 
 const DAY_MS = 86_400_000;

@@ -1,8 +1,8 @@
 // A secured hub or cluster. Clients use the last node, and the problems are read from the first.
 import { startCluster } from '../../../helpers/cluster.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
-import { passwordOf } from '../../../protocols/mqtt/security/credentials.ts';
-import { listener, USERS_AND_RULES } from '../../../protocols/mqtt/security/fixture.ts';
+import { passwordOf } from '../../../protocols/mqtt/server/security/credentials.ts';
+import { listener, USERS_AND_RULES } from '../../../protocols/mqtt/server/security/fixture.ts';
 
 export const MODES = ['one node', 'a cluster'] as const;
 export type ProblemSite = Awaited<ReturnType<typeof startSite>>;

@@ -5,7 +5,7 @@ import { kafkajsOn } from '../../../helpers/kafka-clients.ts';
 import { connect, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { type SecureHub, startSecureHub } from '../../../helpers/secure-hub.ts';
 import { eventually } from '../../../helpers/wait.ts';
-import { leave, message, PERSISTENT } from '../../../protocols/mqtt/persistence/sessions-fixture.ts';
+import { leave, message, PERSISTENT } from '../../../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import { runCommand } from '../../cli/run-command.ts';
 
 const PASSWORD = 'correct horse battery';

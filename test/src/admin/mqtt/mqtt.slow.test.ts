@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { IClientOptions, MqttClient } from 'mqtt';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { RetainedMessages } from '../../../../protocols/mqtt/retained/retained-messages.ts';
+import { RetainedMessages } from '../../../../protocols/mqtt/delivery/retained/retained-messages.ts';
 import { StorageError } from '../../../../storage/index.ts';
 import { startHub, type TestHub } from '../../../helpers/hub.ts';
 import { mqttJsOn, Queue } from '../../../helpers/mqtt-clients.ts';

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
-import { RetainedMessages } from '../../../../protocols/mqtt/retained/retained-messages.ts';
+import { RetainedMessages } from '../../../../protocols/mqtt/delivery/retained/retained-messages.ts';
 import { LargeReads } from '../../../../src/admin/http/large-reads.ts';
 import { BufferPool } from '../../../../storage/base/buffer-pool.ts';
 import { ClientBuffers, STALL_MS } from '../../../../storage/base/client-buffers.ts';

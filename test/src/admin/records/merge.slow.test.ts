@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import { Readable } from 'node:stream';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ATTRIBUTE } from '../../../../protocols/mapping/attribute-names.ts';
-import { encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
+import { encodeAttributes } from '../../../../protocols/mqtt/wire/records/record-mapping.ts';
 import type { Partition, ReadOptions } from '../../../../protocols/port/index.ts';
 import { type DecodingCondition, RecordFilter } from '../../../../src/admin/records/filter.ts';
 import { RecordMerge } from '../../../../src/admin/records/merge.ts';

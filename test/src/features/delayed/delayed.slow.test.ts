@@ -16,14 +16,14 @@ import { connect, publish, publishPacket, subscribe } from '../../../helpers/mqt
 import { RawKafka, recordBatch } from '../../../helpers/raw-kafka.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
 import { eventually } from '../../../helpers/wait.ts';
-import { passwordOf } from '../../../protocols/mqtt/security/credentials.ts';
+import { passwordOf } from '../../../protocols/mqtt/server/security/credentials.ts';
 import {
   credentials,
   disconnect,
   listener,
   persistent,
   USERS_AND_RULES,
-} from '../../../protocols/mqtt/security/fixture.ts';
+} from '../../../protocols/mqtt/server/security/fixture.ts';
 import { delayRecords, untilSummary, valuesOf } from './fixture.ts';
 
 const HOUR_MS = 3_600_000;

@@ -2,7 +2,7 @@
 import type { ServerResponse } from 'node:http';
 import { onTestFinished, vi } from 'vitest';
 import { ServiceClient } from '../../../../src/security/http-logins/service-client.ts';
-import { passwordOf } from '../../../protocols/mqtt/security/credentials.ts';
+import { passwordOf } from '../../../protocols/mqtt/server/security/credentials.ts';
 import { startMockService } from '../../security/http-logins/mock-service.ts';
 import { accepted, ORIGIN } from '../../security/users/fixture.ts';
 import { each, type ProbedHub, type Probes, probe } from './probe.ts';

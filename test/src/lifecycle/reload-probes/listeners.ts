@@ -108,7 +108,7 @@ export const LISTENER_PROBES: Probes = {
     title: 'a reload changes the record size of new connections',
   },
   'listener.*.tls.crl': {
-    file: 'protocols/mqtt/security/revoked-certificate.slow.test.ts',
+    file: 'protocols/mqtt/server/security/revoked-certificate.slow.test.ts',
     title: 'a reload that revokes a certificate disconnects its clients with 0x87 and discards their wills',
   },
   ...each(

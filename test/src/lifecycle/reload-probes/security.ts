@@ -221,7 +221,7 @@ export const SECURITY_PROBES: Probes = {
       (key) => `quota.*.${key}`,
     ),
     {
-      file: 'protocols/mqtt/limits/users.slow.test.ts',
+      file: 'protocols/mqtt/wire/limits/users.slow.test.ts',
       title:
         'keeps caps on sessions, subscriptions and retained bytes across a restart, and follows a reload',
     },

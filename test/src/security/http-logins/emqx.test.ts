@@ -1,19 +1,19 @@
 // Responses of a service that was written for EMQX, with real MQTT clients.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { anonymousPrincipal } from '../../../../protocols/access/principals.ts';
-import { connectedSession } from '../../../../protocols/mqtt/persistence/session-rules.ts';
+import { connectedSession } from '../../../../protocols/mqtt/sessions/persistence/session-rules.ts';
 import { parseResponse } from '../../../../src/security/http-logins/response.ts';
 import { decodeLoginRules, encodeLoginRules } from '../../../../src/security/rules/login-rules.ts';
 import { connect, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { type SecureHub, startSecureHub } from '../../../helpers/secure-hub.ts';
-import { passwordOf } from '../../../protocols/mqtt/security/credentials.ts';
+import { passwordOf } from '../../../protocols/mqtt/server/security/credentials.ts';
 import {
   credentials,
   disconnect,
   listener,
   persistent,
   receive,
-} from '../../../protocols/mqtt/security/fixture.ts';
+} from '../../../protocols/mqtt/server/security/fixture.ts';
 import { accepted, ORIGIN, userToml } from '../users/fixture.ts';
 import { acl, type MockService, startMockService } from './mock-service.ts';
 

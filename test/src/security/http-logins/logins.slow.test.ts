@@ -10,8 +10,8 @@ import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { connect, connectPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { type SecureHub, startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
-import { passwordOf } from '../../../protocols/mqtt/security/credentials.ts';
-import { credentials, listener, persistent } from '../../../protocols/mqtt/security/fixture.ts';
+import { passwordOf } from '../../../protocols/mqtt/server/security/credentials.ts';
+import { credentials, listener, persistent } from '../../../protocols/mqtt/server/security/fixture.ts';
 import { accepted, ORIGIN, REJECTED, userToml } from '../users/fixture.ts';
 import { acl, type MockService, startMockService } from './mock-service.ts';
 

@@ -4,7 +4,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import { createServer as createTlsServer, type ServerOptions } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { json } from 'node:stream/consumers';
-import { passwordOf } from '../../../protocols/mqtt/security/credentials.ts';
+import { passwordOf } from '../../../protocols/mqtt/server/security/credentials.ts';
 
 export interface Received {
   readonly request: IncomingMessage;

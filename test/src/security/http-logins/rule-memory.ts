@@ -1,7 +1,7 @@
 // Prints the heap that the rules of logins retain beside their estimates, for rule-memory.slow.test.ts. Needs --expose-gc.
 import { Mappings } from '../../../../protocols/mapping/mappings.ts';
-import { SessionIndex } from '../../../../protocols/mqtt/persistence/session-index.ts';
-import { encodeSession } from '../../../../protocols/mqtt/state-records/session-records.ts';
+import { SessionIndex } from '../../../../protocols/mqtt/sessions/persistence/session-index.ts';
+import { encodeSession } from '../../../../protocols/mqtt/sessions/state-records/session-records.ts';
 import { SYSTEM_CLOCK } from '../../../../src/hub/clock.ts';
 import { LOGIN_RULE_CACHE_BYTES_MAX } from '../../../../src/security/rules/login-rule-cache.ts';
 import { encodeLoginRules } from '../../../../src/security/rules/login-rules.ts';

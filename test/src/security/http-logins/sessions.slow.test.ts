@@ -8,14 +8,14 @@ import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { connect, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
 import { willOn } from '../../../protocols/mqtt/roaming/roaming-fixture.ts';
-import { passwordOf } from '../../../protocols/mqtt/security/credentials.ts';
+import { passwordOf } from '../../../protocols/mqtt/server/security/credentials.ts';
 import {
   credentials,
   disconnect,
   listener,
   persistent,
   receive,
-} from '../../../protocols/mqtt/security/fixture.ts';
+} from '../../../protocols/mqtt/server/security/fixture.ts';
 import { userToml } from '../users/fixture.ts';
 import { acl, type MockService, startMockService } from './mock-service.ts';
 

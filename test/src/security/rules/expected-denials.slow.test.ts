@@ -3,8 +3,8 @@ import { expect, onTestFinished, test } from 'vitest';
 import { startGeneratedFleet } from '../../../helpers/generated-fleet.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { eventually } from '../../../helpers/wait.ts';
-import { createIssuer, type Issuer } from '../../../protocols/mqtt/security/credentials.ts';
-import { disconnect, persistent } from '../../../protocols/mqtt/security/fixture.ts';
+import { createIssuer, type Issuer } from '../../../protocols/mqtt/server/security/credentials.ts';
+import { disconnect, persistent } from '../../../protocols/mqtt/server/security/fixture.ts';
 
 const NOT_AUTHORIZED = 0x87;
 const EXTRA = `

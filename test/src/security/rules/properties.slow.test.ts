@@ -7,7 +7,7 @@ import { RecordTopic } from '../../../../protocols/mapping/record-topic.ts';
 import type { AccessRule, Operation, Principal } from '../../../../protocols/port/index.ts';
 import { ReadablePrefixes } from '../../../../src/security/rules/readable-prefixes.ts';
 import { mappingRule } from '../../../protocols/mapping/rule-fixture.ts';
-import { naiveMatches } from '../../../protocols/mqtt/subscriptions/naive-matcher.ts';
+import { naiveMatches } from '../../../protocols/mqtt/sessions/subscriptions/naive-matcher.ts';
 import { accessOf, allow, ann, deny } from './rule-fixture.ts';
 
 const RUNS = { seed: 19, numRuns: 200 };

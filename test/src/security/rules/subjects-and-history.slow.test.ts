@@ -3,12 +3,15 @@ import { request } from 'node:https';
 import kafkajs from 'kafkajs';
 import { connectAsync } from 'mqtt';
 import { expect, it, onTestFinished } from 'vitest';
-import { decodeWillRecord, encodeWillRecord } from '../../../../protocols/mqtt/state-records/will-record.ts';
+import {
+  decodeWillRecord,
+  encodeWillRecord,
+} from '../../../../protocols/mqtt/sessions/state-records/will-record.ts';
 import { subjectKey } from '../../../../src/security/rules/subject-key.ts';
 import { createCertificates } from '../../../helpers/certificates.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
-import { listener } from '../../../protocols/mqtt/security/fixture.ts';
+import { listener } from '../../../protocols/mqtt/server/security/fixture.ts';
 
 function newDirectory(): string {
   const { path, remove } = temporaryDirectory();

@@ -8,7 +8,7 @@ import { encodeLoginRules } from '../../../../src/security/rules/login-rules.ts'
 import { Policy } from '../../../../src/security/rules/policy.ts';
 import { RuleAccess } from '../../../../src/security/rules/rule-access.ts';
 import { matchesTopic } from '../../../../src/security/rules/topic-match.ts';
-import { naiveMatches } from '../../../protocols/mqtt/subscriptions/naive-matcher.ts';
+import { naiveMatches } from '../../../protocols/mqtt/sessions/subscriptions/naive-matcher.ts';
 
 const LEVELS = ['a', 'b', 'ab', 'aa', ''];
 const extend = (topics) => topics.flatMap((topic) => LEVELS.map((level) => `${topic}/${level}`));

@@ -6,8 +6,8 @@ import { afterAll, expect, onTestFinished, test } from 'vitest';
 import { connectPacket } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
-import { ScramClient } from '../../../protocols/mqtt/security/credentials.ts';
-import { credentials, listener } from '../../../protocols/mqtt/security/fixture.ts';
+import { ScramClient } from '../../../protocols/mqtt/server/security/credentials.ts';
+import { credentials, listener } from '../../../protocols/mqtt/server/security/fixture.ts';
 import { basic } from '../../admin/secured-fixture.ts';
 import { accepted, ORIGIN, REJECTED } from './fixture.ts';
 

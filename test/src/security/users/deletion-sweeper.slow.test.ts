@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { hasCurrentGeneration } from '../../../../protocols/mqtt/security/session-owner.ts';
+import { hasCurrentGeneration } from '../../../../protocols/mqtt/sessions/persistence/session-owner.ts';
 import type { Hub } from '../../../../protocols/port/index.ts';
 import { checkStoredPrincipal, storablePrincipal } from '../../../../protocols/writes/record-access.ts';
 import { importStoredPrincipals } from '../../../../src/broker.ts';
@@ -11,8 +11,13 @@ import { connect, publish } from '../../../helpers/mqtt-operations.ts';
 import { startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
 import { eventually } from '../../../helpers/wait.ts';
 import { willOn } from '../../../protocols/mqtt/roaming/roaming-fixture.ts';
-import { passwordOf } from '../../../protocols/mqtt/security/credentials.ts';
-import { credentials, disconnect, listener, persistent } from '../../../protocols/mqtt/security/fixture.ts';
+import { passwordOf } from '../../../protocols/mqtt/server/security/credentials.ts';
+import {
+  credentials,
+  disconnect,
+  listener,
+  persistent,
+} from '../../../protocols/mqtt/server/security/fixture.ts';
 import { DEAD_LETTER_TOPIC } from '../../../protocols/writes/fixture.ts';
 import { BASE } from './fixture.ts';
 

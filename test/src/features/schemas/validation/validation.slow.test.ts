@@ -13,14 +13,14 @@ import { type SecureHub, startSecureHub, TEST_ACTOR } from '../../../../helpers/
 import { eventually } from '../../../../helpers/wait.ts';
 import { useWorkClock } from '../../../../helpers/work-turns.ts';
 import { api, produceOf } from '../../../../protocols/kafka/kafka-requests.ts';
-import { passwordOf } from '../../../../protocols/mqtt/security/credentials.ts';
+import { passwordOf } from '../../../../protocols/mqtt/server/security/credentials.ts';
 import {
   credentials,
   disconnect,
   expectIdle,
   listener,
   USERS_AND_RULES,
-} from '../../../../protocols/mqtt/security/fixture.ts';
+} from '../../../../protocols/mqtt/server/security/fixture.ts';
 import { untilSummary, valuesOf } from '../../delayed/fixture.ts';
 
 const HEADER = '__value_schema_id';

@@ -4,7 +4,7 @@ import { SkippingClock } from '../../../../helpers/clocks.ts';
 import { publish } from '../../../../helpers/mqtt-operations.ts';
 import { startSecureHub, TEST_ACTOR } from '../../../../helpers/secure-hub.ts';
 import { eventually } from '../../../../helpers/wait.ts';
-import { expectIdle, persistent } from '../../../../protocols/mqtt/security/fixture.ts';
+import { expectIdle, persistent } from '../../../../protocols/mqtt/server/security/fixture.ts';
 import { createSite, DEVICE_KEYS, fleetToml } from './fixture.ts';
 
 const HOUR_MS = 3_600_000;

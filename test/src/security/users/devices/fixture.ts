@@ -10,7 +10,7 @@ import { temporaryDirectory } from '../../../../helpers/hub-process.ts';
 import { connectPacket } from '../../../../helpers/mqtt-operations.ts';
 import { certify } from '../../../../helpers/pki.ts';
 import { RawMqtt } from '../../../../helpers/raw-mqtt.ts';
-import { credentials, listener } from '../../../../protocols/mqtt/security/fixture.ts';
+import { credentials, listener } from '../../../../protocols/mqtt/server/security/fixture.ts';
 
 export const DEVICE_KEYS = 'mark_devices = true\ndevice_password_hash = "sha-512"';
 

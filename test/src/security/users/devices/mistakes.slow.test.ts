@@ -6,7 +6,7 @@ import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { subscribe } from '../../../../helpers/mqtt-operations.ts';
 import { startSecureHub } from '../../../../helpers/secure-hub.ts';
 import { eventually } from '../../../../helpers/wait.ts';
-import { expectIdle, listener, persistent } from '../../../../protocols/mqtt/security/fixture.ts';
+import { expectIdle, listener, persistent } from '../../../../protocols/mqtt/server/security/fixture.ts';
 import { createSite, DEVICE_KEYS, fleetToml } from './fixture.ts';
 
 const { directory, ports, read, write, polylog, succeed, http, passwordOf, logIn, accepts, stateOf } =

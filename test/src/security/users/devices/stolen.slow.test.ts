@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import { startSecureHub } from '../../../../helpers/secure-hub.ts';
 import { testRandom } from '../../../../helpers/test-random.ts';
-import { expectIdle } from '../../../../protocols/mqtt/security/fixture.ts';
+import { expectIdle } from '../../../../protocols/mqtt/server/security/fixture.ts';
 import { createSite, DEVICE_KEYS, fleetToml } from './fixture.ts';
 
 const { directory, ports, read, write, polylog, succeed, http, passwordOf, logIn, accepts, stateOf } =

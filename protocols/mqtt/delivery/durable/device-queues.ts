@@ -1,0 +1,38 @@
+// The sessions' view of the queues in which the commands of added devices wait; see fleet/commands/stored-queues.ts.
+import type { Principal } from '../../../port/index.ts';
+import type { Session } from '../../sessions/live/session.ts';
+import type { SessionLimits } from '../../sessions/persistence/session-limits.ts';
+import type {
+  SessionChanges,
+  SessionStore,
+  StoredRecords,
+} from '../../sessions/persistence/session-store.ts';
+import type { EndReason } from './ended-sessions.ts';
+
+export interface DeviceQueues {
+  /** Whether the commands outlast a session of this user. */
+  keeps(clientId: string, user: Principal | undefined): boolean;
+  /** Returns undefined if MQTT's own rules are all that the restored session needs. */
+  attach(session: Session, stored: StoredRecords): Session['commands'];
+  /**
+   * Drops a session's other messages, and returns the changes that leave only its commands, or none after a deletion.
+   * Returns undefined if the session must be deleted instead, or else why it cannot end yet. Rejects if it cannot be read.
+   */
+  reset(
+    store: SessionStore,
+    clientId: string,
+    reason: EndReason,
+  ): Promise<SessionChanges | string | undefined>;
+  /**
+   * Gives a connecting device the queue or the filters that it lacks, for example after `mqtt.keep_commands` was turned
+   * on. If a limit or an unavailable partition prevents that, the device connects without them.
+   * @param stored undefined, or a session that no client knows of
+   * @returns whether it has written anything
+   */
+  complete(
+    owner: Principal,
+    stored: StoredRecords | undefined,
+    limits: SessionLimits,
+    write: (changes: SessionChanges) => Promise<void>,
+  ): Promise<boolean>;
+}

@@ -1,0 +1,75 @@
+// Offers the retained messages to the last values, in place of records that have left the log.
+import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
+import type { Hub, LastValue } from '../../../port/index.ts';
+import type { RecordPosition, RetainedValue, RetainedValues } from '../last/retained-values.ts';
+import type { RetainedMessages } from './retained-messages.ts';
+import { encodeTopic } from './retained-record.ts';
+import { hasExpired } from './topic-index.ts';
+
+const STEPS_PER_CHECK = 256;
+
+export class RetainedStandIns implements RetainedValues {
+  readonly #retained: RetainedMessages;
+  readonly #hub: Hub;
+  #isLoaded = false;
+
+  constructor(retained: RetainedMessages, hub: Hub) {
+    this.#retained = retained;
+    this.#hub = hub;
+  }
+
+  get isEmpty(): boolean {
+    return this.#isLoaded && this.#retained.count === 0;
+  }
+
+  async confirmLoaded(): Promise<boolean> {
+    this.#isLoaded ||= await this.#retained.confirmLoaded();
+    return this.#isLoaded;
+  }
+
+  mayHave(topic: string): boolean {
+    return !this.#isLoaded || this.#retained.find(topic) !== undefined;
+  }
+
+  isCopyOf({ topic, partition, offset }: RecordPosition): boolean {
+    const entry = this.#retained.find(topic)?.entry;
+    return (
+      entry?.sourceOffset === offset &&
+      entry.source.partition === partition.partition &&
+      entry.source.topicId === partition.topicId
+    );
+  }
+
+  async read(record: RecordPosition): Promise<RetainedValue | 'unavailable' | undefined> {
+    if (record.partition.deleted || !this.isCopyOf(record)) return undefined;
+    const topic = this.#retained.find(record.topic)!;
+    const entry = topic.entry!;
+    return this.#retained.read(topic).then(
+      (stored) =>
+        stored && {
+          topic: encodeTopic(stored.topic),
+          message: stored.message,
+          origin: entry,
+          expired: hasExpired(entry, this.#hub.clock),
+        },
+      () => 'unavailable' as const,
+    );
+  }
+
+  async *withoutRecords(): AsyncGenerator<LastValue> {
+    const retained = this.#retained;
+    const walk = retained.walk('#', true);
+    for (let yieldAtStep = STEPS_PER_CHECK; !walk.ended; ) {
+      const topic = walk.next(yieldAtStep - walk.steps);
+      if (topic?.entry !== undefined) {
+        const { source, sourceOffset: offset, timestampMs, stamp, byteLength: valueBytes } = topic.entry;
+        const partition = this.#hub.topics.getById(source.topicId)?.partitions[source.partition];
+        if (partition !== undefined && offset < partition.logStartOffset)
+          yield { topic: retained.nameOf(topic), partition, offset, timestampMs, stamp, valueBytes };
+      }
+      if (walk.steps < yieldAtStep) continue;
+      await yieldIfDue('indexes');
+      yieldAtStep = walk.steps + STEPS_PER_CHECK;
+    }
+  }
+}

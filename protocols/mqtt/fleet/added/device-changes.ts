@@ -1,0 +1,90 @@
+// Applies one device's addition or removal to its client ID. README.md has the invariants.
+import { ANONYMOUS, isDeleted } from '../../../access/principals.ts';
+import type { Context } from '../../client.ts';
+import { withGeneration } from '../../sessions/persistence/session-owner.ts';
+import type { SessionChanges, SessionStore } from '../../sessions/persistence/session-store.ts';
+import { preparedSession, type QueueStart } from '../commands/prepared-session.ts';
+
+/** `forget` deletes the record of a name that is no longer a device. */
+type Step = 'add' | 'remove' | 'forget';
+
+/** Clears the retained status of a removed device. Rejects if a retry may succeed. */
+export type ClearStatus = (name: string) => Promise<void>;
+
+export function nextStep({ hub: { users } }: Context, store: SessionStore, name: string): Step | undefined {
+  const applied = store.applied.get(name);
+  if (users.devices.removed.has(name)) return applied === 'removed' ? undefined : 'remove';
+  // The name can have been unblocked, and added again, before its removal was applied.
+  if (typeof applied === 'number' && applied < users.generationOf(name)) return 'remove';
+  if (users.devices.added.has(name)) return typeof applied === 'number' ? undefined : 'add';
+  return applied === undefined ? undefined : 'forget';
+}
+
+/** Rejects if the step must be repeated. */
+export async function runNextStep(
+  context: Context,
+  name: string,
+  findStart: () => Promise<QueueStart>,
+  clearStatus: ClearStatus,
+): Promise<void> {
+  const store = context.sessions.storeOf(name);
+  if (store === undefined) throw new Error('Session state is unavailable');
+  const step = nextStep(context, store, name);
+  if (step === undefined) return;
+  if (step === 'forget') return write(store, name, { applied: null });
+  if (step === 'add') return add(context, store, name, await findStart());
+  return remove(context, store, name, clearStatus);
+}
+
+function add(context: Context, store: SessionStore, name: string, start: QueueStart): Promise<void> {
+  const { hub, sessions, devices } = context;
+  return sessions.serialize(name, async () => {
+    if (nextStep(context, store, name) !== 'add') return;
+    const owner = withGeneration(hub.users, { name, listener: '', remoteAddress: '' });
+    const applied = owner.generation ?? 0;
+    if (isDeleted(hub.users, store.index.get(name)?.owner))
+      throw new Error("The session of the name's previous user has not ended yet");
+    const record = devices.history.records.get(name);
+    const user = record?.connections[0]?.user;
+    if (
+      record?.isConnected &&
+      user !== name &&
+      !hub.access.allowsClientId({ ...owner, name: user ?? ANONYMOUS }, name)
+    )
+      throw new Error('The connection of another user still has the client ID');
+    // A generation is the time of a deletion, so an earlier connection was that of the name's previous user.
+    const hasConnected =
+      user === name && (record?.connections[0]?.connectedAtMs ?? 0) >= hub.users.generationOf(name);
+    // A user that is marked as a device later keeps the session that it has, or has chosen not to have.
+    if (store.index.has(name) || record?.isConnected || hasConnected) return write(store, name, { applied });
+    await sessions.limits.admitPrepared(owner, () =>
+      write(store, name, { ...preparedSession(hub, owner, start), applied }),
+    );
+  });
+}
+
+/** The deletion of the user ends its connection and its session. The status must follow their last publish. */
+async function remove(
+  context: Context,
+  store: SessionStore,
+  name: string,
+  clearStatus: ClearStatus,
+): Promise<void> {
+  const { hub, sessions, devices } = context;
+  await sessions.settled(name);
+  const record = devices.history.records.get(name);
+  const isConnected = record?.isConnected === true && record.connections[0]!.user === name;
+  const isReplaced = isConnected && !hub.users.devices.removed.has(name);
+  if (!isReplaced) {
+    if (isConnected || isDeleted(hub.users, store.index.get(name)?.owner))
+      throw new Error('The connection or session of a removed device has not ended yet');
+    await clearStatus(name);
+    devices.history.removeOffline(name);
+  }
+  await write(store, name, { applied: 'removed' });
+}
+
+async function write(store: SessionStore, name: string, changes: SessionChanges): Promise<void> {
+  const failure = await store.write(name, changes);
+  if (failure !== undefined) throw new Error(failure.message);
+}

@@ -1,0 +1,91 @@
+// The filters for which an added device's commands wait.
+
+import { isDeleted } from '../../../access/principals.ts';
+import { deviceTopicsOf } from '../../../mapping/device-topics.ts';
+import { covers, intersection, type Pattern } from '../../../mapping/pattern.ts';
+import { filterPattern } from '../../../mapping/reach.ts';
+import { matchesFilter } from '../../../mapping/topic-filter.ts';
+import type { Hub, Principal } from '../../../port/index.ts';
+import type { MqttOptions } from '../../options.ts';
+import { isAddedDevice } from '../../sessions/live/added-device.ts';
+import type { LogPosition } from '../../sessions/state-records/log-positions.ts';
+import type { StoredSubscription } from '../../sessions/state-records/subscription-record.ts';
+
+/** Further filters of a device do not outlast its session. They fit into one subscription record. */
+export const QUEUE_FILTERS_MAX = 64;
+
+/** The MQTT topics whose messages are commands. */
+export class CommandTopics {
+  readonly #filters: readonly string[];
+
+  constructor(filters: readonly string[]) {
+    this.#filters = filters;
+  }
+
+  includes({ topicName }: { readonly topicName: string }): boolean {
+    return this.#filters.some((filter) => matchesFilter(filter, topicName));
+  }
+
+  /** The filters that match the commands among a filter's messages. */
+  partsOf(filter: string): string[] {
+    const pattern = filterPattern(filter);
+    const parts = this.#filters.flatMap((each) => intersection(pattern, filterPattern(each)) ?? []);
+    return [...new Set(parts.map(filterOf))];
+  }
+}
+
+/** The filters that `devices add` prepares. */
+export function baseFilters({ settings }: Hub, name: string): readonly string[] {
+  return deviceTopicsOf(settings).commandFilters(name);
+}
+
+/** A group's topic has the form of a device's own. The access rules decide which of them the device may read. */
+export function allCommandTopics({ settings }: Hub): CommandTopics {
+  return new CommandTopics(deviceTopicsOf(settings).allCommandFilters);
+}
+
+/** Whether `mqtt.keep_commands` applies to a session of this user. */
+export function keepsCommands(
+  hub: Hub,
+  { keepCommands }: Pick<MqttOptions, 'keepCommands'>,
+  clientId: string,
+  user: Principal | undefined,
+): boolean {
+  return keepCommands && isAddedDevice(hub, clientId, user);
+}
+
+/** The commands of a stored session. Those of a removed device were waiting too, so they are not dropped as `offline`. */
+export function storedCommandTopics(
+  hub: Hub,
+  options: Pick<MqttOptions, 'keepCommands'>,
+  clientId: string,
+  owner: Principal | undefined,
+): CommandTopics | undefined {
+  const wasRemoved = options.keepCommands && owner?.name === clientId && isDeleted(hub.users, owner);
+  return wasRemoved || keepsCommands(hub, options, clientId, owner) ? allCommandTopics(hub) : undefined;
+}
+
+export function coversFilter(outer: string, inner: string): boolean {
+  return covers(filterPattern(outer), filterPattern(inner));
+}
+
+/** A subscription that makes commands wait, and never causes a delivery by itself. */
+export function preparedSubscription(
+  filter: string,
+  starts: readonly LogPosition[] = [],
+): StoredSubscription {
+  return {
+    filter,
+    qos: 1,
+    noLocal: false,
+    retainAsPublished: false,
+    identifier: 0,
+    starts,
+    isPrepared: true,
+  };
+}
+
+function filterOf({ levels, hasMultiLevelWildcard }: Pattern): string {
+  const texts = levels.map((level) => (level.kind === 'any' ? '+' : level.text));
+  return (hasMultiLevelWildcard ? [...texts, '#'] : texts).join('/');
+}

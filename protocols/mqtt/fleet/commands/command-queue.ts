@@ -1,0 +1,412 @@
+// The commands of a connected device. Prepared subscriptions find them, but the device receives only what its own
+// filters match. README.md has the rules.
+
+import { matchesFilter } from '../../../mapping/topic-filter.ts';
+import type { Timer } from '../../../port/index.ts';
+import type { DecodedRecord } from '../../delivery/backlog/decoded-record.ts';
+import type { QueueCursor } from '../../delivery/backlog/queue-cursor.ts';
+import { deliveredQos } from '../../delivery/backlog/rule.ts';
+import type { CommandListener } from '../../sessions/live/command-listener.ts';
+import { CommandPause } from '../../sessions/live/command-pause.ts';
+import type { Session, SessionSubscription } from '../../sessions/live/session.ts';
+import type { StoredRecords } from '../../sessions/persistence/session-store.ts';
+import type { HeldCommand, QueueNotes } from '../../sessions/state-records/held-record.ts';
+import { topicPartitionKey } from '../../sessions/state-records/log-positions.ts';
+import { toLogPosition } from '../../sessions/state-records/position-snapshot.ts';
+import type { StoredSubscription } from '../../sessions/state-records/subscription-record.ts';
+import { type Delivery, scanSubscriptions } from '../../sessions/subscriptions/deliveries.ts';
+import { type Origin, sessionCursor } from '../../sessions/subscriptions/log-source.ts';
+import { PACKET_TYPE } from '../../wire/packets/framing.ts';
+import type { MessageView } from '../../wire/records/message-view.ts';
+import {
+  allCommandTopics,
+  baseFilters,
+  CommandTopics,
+  coversFilter,
+  preparedSubscription,
+  QUEUE_FILTERS_MAX,
+} from './command-filters.ts';
+import { CommandSender } from './command-sender.ts';
+import { HeldCommands, type HeldHost } from './held-commands.ts';
+import type { Lifetime } from './lifetime.ts';
+
+/** Firmware may send one SUBSCRIBE for each filter. Any other packet this long after the latest shows that it has finished. */
+export const NEXT_SUBSCRIBE_WAIT_MS = 10_000;
+/** A device that powers off looks like a link that is lost between two SUBSCRIBEs, so only this many such ends count as one. */
+export const LOST_LINKS_MAX = 5;
+
+const NO_FILTERS: readonly string[] = [];
+
+export interface QueueRules {
+  /** Whether `mqtt.keep_commands` applies. */
+  readonly isKept: boolean;
+  /** Returns a lifetime that is measured now. Absent if the session's commands do not expire. */
+  readonly lifetime: (() => Lifetime) | undefined;
+}
+
+export class CommandQueue implements CommandListener<Session> {
+  readonly isTransient: boolean;
+  readonly isFirstConnection: boolean;
+  readonly pause = new CommandPause();
+  readonly sender: CommandSender;
+  readonly #session: Session;
+  readonly #host: HeldHost;
+  readonly #isKept: boolean;
+  readonly #hasLifetime: boolean;
+  /** Another program with the device's login may want the unmatched commands, so it never finishes subscribing. */
+  readonly #isStandIn: boolean;
+  /** The commands that wait at any QoS, and those to which any rule applies. */
+  readonly #topics: CommandTopics;
+  readonly #commands: CommandTopics;
+  readonly #held: HeldCommands;
+  /** See `QueueNotes.declinedFilters`. */
+  #declined: readonly string[];
+  /** The declined filters that have filled the held commands. Their unmatched commands are dropped until the next SUBSCRIBE. */
+  #overflowed: readonly string[] = NO_FILTERS;
+  /** The prepared filters that stay, whatever the device subscribes to. */
+  readonly #permanent: readonly string[];
+  /** The stored filters of the queue, with their `waitCount`. In a persistent session, a claimed one leaves. */
+  readonly #filters = new Map<string, number>();
+  /** Those of them that the device has not subscribed to. */
+  #unclaimed: readonly string[];
+  /** `new`: the device has no subscription yet. `retiring`: it has finished, but unwanted filters still have a backlog. */
+  #phase: 'new' | 'subscribing' | 'retiring' | 'finished' = 'new';
+  #subscribedAtMs = 0;
+  /** Set by UNSUBSCRIBE and DISCONNECT, which no device sends between the SUBSCRIBEs of its start. */
+  #hasMovedOn = false;
+  #hasNewSubscriptions = false;
+  #fullTimer: Timer | undefined;
+
+  constructor(session: Session, stored: StoredRecords, { isKept, lifetime }: QueueRules, host: HeldHost) {
+    const { isPrepared, isQueueOnly, hasConnected, wasPrepared } = stored.session;
+    const prepared = wasPrepared ? stored.subscriptions.filter((each) => each.isPrepared) : [];
+    this.#session = session;
+    this.#host = host;
+    this.#isKept = isKept;
+    this.#isStandIn = stored.session.hasOnlyStandIns === true;
+    this.isTransient = isQueueOnly === true;
+    this.isFirstConnection = isPrepared === true && !hasConnected;
+    for (const { filter, waitCount = 0 } of prepared) this.#filters.set(filter, waitCount);
+    this.#unclaimed = [...this.#filters.keys()];
+    this.#topics = isKept ? allCommandTopics(host.hub) : new CommandTopics(this.#unclaimed);
+    this.#hasLifetime = lifetime !== undefined;
+    this.#commands = !isKept && lifetime ? allCommandTopics(host.hub) : this.#topics;
+    const startsClean = this.isTransient || (isKept && session.connectInfo?.clean === true);
+    this.#permanent = startsClean ? baseFilters(host.hub, session.clientId) : [];
+    const notes = stored.delivery.notes ?? {};
+    this.#declined = notes.declinedFilters ?? NO_FILTERS;
+    this.sender = new CommandSender(session, notes, host, {
+      commands: this.#commands,
+      kept: isKept || prepared.length > 0 ? this.#topics : undefined,
+      held: () => this.#held.toStored(),
+      isOwn: (filter) => session.subscriptions.has(filter) && !this.isUnclaimed(filter),
+      lifetime: () => lifetime?.(),
+    });
+    this.#held = new HeldCommands(session, stored.delivery.held ?? [], host, {
+      pause: this.pause,
+      deliveryOf: (topic) => this.#ownDelivery(topic),
+      sender: this.sender,
+    });
+    if (isPrepared) return;
+    const hasWaited = [...this.#filters.values()].some((count) => count > 0);
+    if (this.#haveAllWaited(LOST_LINKS_MAX + 1)) this.#phase = 'retiring';
+    else if (hasWaited || stored.subscriptions.length > prepared.length) this.#beginSubscribing();
+  }
+
+  get awaitsSubscription(): boolean {
+    return this.#phase === 'new';
+  }
+
+  get isIdle(): boolean {
+    return this.awaitsSubscription && this.#session.remainders.length === 0;
+  }
+
+  get isSending(): boolean {
+    return this.#held.blocksStream || this.sender.pending !== undefined;
+  }
+
+  get hasOldBacklog(): boolean {
+    const { cursors } = this.#host.queues.ofSession(this.#session);
+    const isOld = ({ source, offset, offlineEnd }: QueueCursor) =>
+      offset < offlineEnd || this.sender.precedesClaim(toLogPosition(source, offset));
+    return cursors.some(isOld) || this.#held.hasOldDue;
+  }
+
+  prepare(): Promise<void> | undefined {
+    const { lookAhead } = this.sender;
+    lookAhead.begin();
+    return this.#session.inFlight.size > 0 ? lookAhead.read() : undefined;
+  }
+
+  start(): void {
+    this.#held.start();
+  }
+
+  includes(message: Pick<MessageView, 'topicName'>): boolean {
+    return this.#topics.includes(message);
+  }
+
+  partsOf(filter: string): readonly string[] {
+    return this.#topics.partsOf(filter);
+  }
+
+  isUnclaimed(filter: string): boolean {
+    return this.#unclaimed.includes(filter);
+  }
+
+  heldCommands(): HeldCommand[] {
+    return this.#held.toStored();
+  }
+
+  notes(): QueueNotes | undefined {
+    const hasPassed = this.#held.count + this.#session.inFlight.size > 0;
+    const declinedFilters = this.#declined.filter((filter) => this.#filters.has(filter));
+    const notes = {
+      ...this.sender.toStored(hasPassed, this.#phase === 'finished'),
+      ...(declinedFilters.length > 0 && { declinedFilters }),
+    };
+    return Object.keys(notes).length > 0 ? notes : undefined;
+  }
+
+  keepsOffline(origin: Origin): boolean {
+    const record = origin as DecodedRecord;
+    return this.includes(record.message) && !this.#isReplay(record);
+  }
+
+  toStored(subscription: StoredSubscription): StoredSubscription {
+    const { filter, starts } = subscription;
+    const waitCount = this.#filters.get(filter);
+    return waitCount === undefined ? subscription : { ...preparedSubscription(filter, starts), waitCount };
+  }
+
+  offer(origin: Origin, matched: Delivery<Session>): boolean {
+    if (this.pause.hasLeft) return false;
+    const record = origin as DecodedRecord;
+    const { message } = record;
+    const topic = message.topicName;
+    const isPrepared = this.#unclaimed.some((filter) => matchesFilter(filter, topic));
+    const own = isPrepared ? this.#ownDelivery(topic) : matched;
+    if (this.#isEcho(record)) {
+      if (own === undefined || this.sender.hasWaited(record, record.wasOffline)) return true;
+    } else if (own === undefined) return this.#isReplay(record) || this.#passOver(record);
+    else if (this.#commands.includes(message) && !this.#isReplay(record))
+      return this.#offerCommand(record, own);
+    return !this.isSending && record.send(this.#session, own, record);
+  }
+
+  #offerCommand(record: DecodedRecord, delivery: Delivery<Session>): boolean {
+    const session = this.#session;
+    const sender = this.sender;
+    const { message, wasOffline } = record;
+    // The held commands are stored as sent first, so that no crash repeats one.
+    const isHeld =
+      deliveredQos(session, delivery, message) === 0 &&
+      this.includes(message) &&
+      (message.qos > 0 || wasOffline || sender.waitsForWrite(message.topicName));
+    if (!isHeld && this.isSending) return false;
+    const fate = sender.decide(record, delivery, wasOffline, !isHeld);
+    if (fate !== 'send') return fate !== 'wait' && record.drop(session, fate);
+    return isHeld ? this.#held.add(record, true) : sender.send(record, delivery, record, 0, wasOffline);
+  }
+
+  allowsRuns(topicName: string, hasQos: boolean): boolean {
+    if ((hasQos && this.includes({ topicName })) || this.sender.isExposed(topicName)) return false;
+    const own = this.#ownDelivery(topicName);
+    return own !== undefined && own.noLocalOverride === undefined;
+  }
+
+  claim(granted: readonly string[], added: readonly string[]): void {
+    if (granted.length === 0) return;
+    this.#unclaimed = this.#unclaimed.filter((filter) => !granted.includes(filter));
+    if (this.isTransient) this.#learn(granted);
+    else for (const filter of granted) this.#filters.delete(filter);
+    this.#hasMovedOn = false;
+    this.#hasNewSubscriptions = true;
+    this.#beginSubscribing();
+    this.#overflowed = NO_FILTERS;
+    const wanted = this.#filtersOf(this.#held.onSubscribed(granted), this.#declined);
+    if (wanted.length > 0) this.#declined = this.#declined.filter((filter) => !wanted.includes(filter));
+    const hasWaiting = this.#held.count > 0 || !this.#host.dispatchers.currentPoint(this.#session).isPassed();
+    this.sender.onSubscribed(hasWaiting ? added : []);
+    this.#session.lag?.resume();
+  }
+
+  takeNewSubscriptions(): boolean {
+    const hasNew = this.#hasNewSubscriptions;
+    this.#hasNewSubscriptions = false;
+    return hasNew;
+  }
+
+  release(filter: string): boolean | undefined {
+    this.#hasMovedOn = true;
+    this.sender.onUnsubscribed(filter);
+    if (this.#phase !== 'subscribing') this.#beginSubscribing();
+    this.#session.lag?.resume();
+    if (this.isUnclaimed(filter)) return false;
+    const isQueued = this.#filters.has(filter) || this.#permanent.includes(filter);
+    if (!isQueued || !this.#session.subscriptions.has(filter)) return undefined;
+    this.#prepare([filter]);
+    return true;
+  }
+
+  onPacket(type: number): void {
+    if (this.#phase === 'retiring') this.#retire(0);
+    if (this.#phase !== 'subscribing' || type === PACKET_TYPE.SUBSCRIBE || this.#isStandIn) return;
+    const nowMs = this.#host.hub.clock.monotonic();
+    // The device may still wait for its SUBACK.
+    if (this.#session.durable!.isHolding) this.#subscribedAtMs = nowMs;
+    else if (nowMs - this.#subscribedAtMs >= NEXT_SUBSCRIBE_WAIT_MS) this.#finish();
+  }
+
+  onDisconnect(): void {
+    this.#hasMovedOn = true;
+    this.#held.stop();
+  }
+
+  end(): void {
+    this.#fullTimer?.cancel();
+    this.#held.stop();
+    this.sender.lookAhead.clear();
+    this.pause.end();
+    if (this.#phase === 'new' || this.#isStandIn) return;
+    // Newer unmatched commands must not keep the filters of a persistent session beyond their own count.
+    const isLastWait = this.#permanent.length === 0 && this.#haveAllWaited(LOST_LINKS_MAX);
+    const waitsMax = this.#phase === 'subscribing' && !this.#hasMovedOn && !isLastWait ? LOST_LINKS_MAX : 0;
+    this.#dropUnmatched(waitsMax);
+    this.#retire(waitsMax);
+  }
+
+  /** One filter that has used up its connections must not end the wait of the others. */
+  #haveAllWaited(connections: number): boolean {
+    return this.#filters.size > 0 && [...this.#filters.values()].every((count) => count >= connections);
+  }
+
+  #isReplay({ isReplay, source, offset }: DecodedRecord): boolean {
+    return isReplay || offset < (this.#session.replayEnds?.get(topicPartitionKey(source))?.offset ?? 0);
+  }
+
+  /** Whether the device has itself published this message, as a Tasmota wall switch does. It never waits as a command. */
+  #isEcho(record: DecodedRecord): boolean {
+    const { message } = record;
+    if (!this.#isKept || !message.isFrom(this.#session.clientIdBytes)) return false;
+    return this.includes(message) && !this.#isReplay(record);
+  }
+
+  #ownDelivery(topic: string): Delivery<Session> | undefined {
+    const isOwn = ({ filter }: SessionSubscription) => !this.isUnclaimed(filter);
+    return scanSubscriptions<Session, SessionSubscription>(this.#session, topic, isOwn);
+  }
+
+  /** Handles a command that none of the device's own filters matches. */
+  #passOver(record: DecodedRecord): boolean {
+    if (this.#phase === 'new') return false;
+    const fate = this.sender.decide(record, undefined, record.wasOffline, false);
+    if (fate !== 'send') return fate !== 'wait' && record.drop(this.#session, fate);
+    const topics = new Set([record.message.topicName]);
+    if (this.#phase !== 'subscribing' || this.#filtersOf(topics, this.#overflowed).length > 0)
+      return record.drop(this.#session, 'unsubscribed');
+    if (this.#held.add(record, false)) return true;
+    if (this.isSending) return false;
+    // Dropping the held ones too keeps a later SUBSCRIBE from ending on an old command.
+    const [declined] = this.#filtersOf(topics, this.#declined);
+    if (declined !== undefined) {
+      this.#overflowed = [...this.#overflowed, declined];
+      this.#held.dropUnmatched(0, declined);
+      return record.drop(this.#session, 'unsubscribed');
+    }
+    // A device without a Keep Alive may never send another packet.
+    this.#fullTimer ??= this.#host.hub.clock.setTimer(NEXT_SUBSCRIBE_WAIT_MS, () => this.#finish());
+    return false;
+  }
+
+  #dropUnmatched(waitsMax: number): void {
+    const declined = this.#filtersOf(this.#held.dropUnmatched(waitsMax), this.#unclaimed);
+    if (declined.length > 0) this.#declined = [...new Set([...this.#declined, ...declined])];
+  }
+
+  /** The filters that match one of the topics. */
+  #filtersOf(topics: ReadonlySet<string>, filters: readonly string[]): string[] {
+    return filters.filter((filter) => [...topics].some((topic) => matchesFilter(filter, topic)));
+  }
+
+  #beginSubscribing(): void {
+    this.#phase = 'subscribing';
+    this.#subscribedAtMs = this.#host.hub.clock.monotonic();
+    this.#fullTimer?.cancel();
+    this.#fullTimer = undefined;
+  }
+
+  #finish(): void {
+    this.#fullTimer?.cancel();
+    this.#phase = 'retiring';
+    this.sender.retained.forgetOutdated();
+    this.#dropUnmatched(0);
+    this.#retire(0);
+    this.#session.lag?.resume();
+  }
+
+  /** Adds the commands of these filters to the queue, so that they wait after the session has ended. */
+  #learn(granted: readonly string[]): void {
+    const parts = new Set(granted.flatMap((filter) => this.partsOf(filter)));
+    const isNew = (part: string) => !this.#filters.has(part) && !this.#isInPermanent(part);
+    const learned = [...parts].filter(isNew).slice(0, Math.max(0, QUEUE_FILTERS_MAX - this.#filters.size));
+    const changed = [...learned, ...[...parts].filter((part) => this.#filters.get(part))];
+    if (changed.length === 0) return;
+    for (const filter of changed) this.#filters.set(filter, 0);
+    this.#prepare(learned.filter((filter) => !this.#session.subscriptions.has(filter)));
+    this.#session.durable!.recordPrepared(changed);
+  }
+
+  #isInPermanent(part: string): boolean {
+    return this.#permanent.some((filter) => this.#filters.has(filter) && coversFilter(filter, part));
+  }
+
+  /** A subscription that this replaces keeps its position. */
+  #prepare(filters: readonly string[]): void {
+    const subscriber = this.#session;
+    this.#host.dispatchers.subscribe(
+      filters.map((filter) => ({ ...preparedSubscription(filter), subscriber })),
+    );
+    this.#unclaimed = [...this.#unclaimed, ...filters];
+    for (const filter of filters) this.#filters.set(filter, 0);
+    if (!this.isTransient) subscriber.durable!.recordPrepared(filters);
+  }
+
+  /** Counts a connection for each prepared filter that the device does not want, and removes those beyond `waitsMax`. */
+  #retire(waitsMax: number): void {
+    const session = this.#session;
+    const unwanted = this.#unclaimed.filter((filter) => !this.#isWanted(filter));
+    const counted = unwanted.filter((filter) => this.#filters.get(filter)! <= LOST_LINKS_MAX);
+    for (const filter of counted)
+      this.#filters.set(filter, (waitsMax > 0 ? this.#filters.get(filter)! : LOST_LINKS_MAX) + 1);
+    if (counted.length > 0) session.durable!.recordPrepared(counted);
+    const due = unwanted.filter((filter) => this.#filters.get(filter)! > LOST_LINKS_MAX);
+    if ((due.length > 0 || !this.#isKept) && this.#hasBacklog()) return;
+    if (due.length > 0) {
+      for (const filter of due) this.#filters.delete(filter);
+      this.#unclaimed = this.#unclaimed.filter((filter) => !due.includes(filter));
+      this.#host.dispatchers.remove(session, due);
+      session.durable!.recordPrepared(due);
+    }
+    if (waitsMax > 0) return;
+    this.#phase = 'finished';
+    if (!this.#isKept && !this.isTransient && !this.#hasLifetime) session.commands = undefined;
+  }
+
+  #isWanted(filter: string): boolean {
+    if (this.#permanent.includes(filter)) return true;
+    if (!this.isTransient) return false;
+    for (const own of this.#session.subscriptions.keys())
+      if (!this.isUnclaimed(own) && coversFilter(own, filter) && !this.#isInPermanent(filter)) return true;
+    return false;
+  }
+
+  /** The device's own subscriptions start later than the prepared ones, and do not match the commands in between. */
+  #hasBacklog(): boolean {
+    const session = this.#session;
+    if (this.#held.count > 0 || session.lag?.queueCursors().length) return true;
+    for (const { starts } of session.subscriptions.values())
+      for (const [source, start] of starts) if (start > sessionCursor(session, source)) return true;
+    return false;
+  }
+}

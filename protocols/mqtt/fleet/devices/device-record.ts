@@ -1,0 +1,177 @@
+// One device's recent connections, refusals and counters.
+
+import type { DeviceConnection, DeviceRefusal, DeviceWarning, LastPublished } from '../../../port/index.ts';
+import type { DeviceState } from '../../sessions/state-records/device-state.ts';
+import type { Arrival, Departure } from './departure.ts';
+
+const CONNECTIONS_MAX = 5;
+const REFUSALS_MAX = 3;
+/** A warning needs this many lost connections, or takeovers, within the window. */
+const WARNING_WINDOW_MS = 5 * 60_000;
+const FLAPPING_LOSSES = 3;
+const DUPLICATE_TAKEOVERS = 2;
+const RECONNECT_BUCKET_MS = 10 * 60_000;
+const RECONNECT_BUCKETS = 6;
+/** Estimated memory, apart from two bytes for each character. */
+const RECORD_BYTES = 256;
+const EVENT_BYTES = 176;
+const NO_RECONNECTS: readonly number[] = Array.from({ length: RECONNECT_BUCKETS }, () => 0);
+/** Shared by the devices that wake less often than once an hour. */
+const ONE_RECONNECT: readonly number[] = NO_RECONNECTS.with(0, 1);
+const NONE: readonly never[] = [];
+
+export class DeviceRecord {
+  /** The state partition of the client ID; 0 on a single node. */
+  readonly partition: number;
+  /** Newest first. Only the first connection can be open. */
+  connections: readonly DeviceConnection[] = NONE;
+  refusals: readonly DeviceRefusal[] = NONE;
+  connectCount = 0;
+  refusalCount = 0;
+  /** These cover only the connections that have ended. */
+  published = 0;
+  delivered = 0;
+  dropped = 0;
+  /** The start of `published` and `delivered`. */
+  countedSinceMs: number | undefined;
+  lastSeenMs: number | undefined;
+  lastPublished: LastPublished | undefined;
+  /** Counts per bucket, newest first. */
+  #reconnects = NO_RECONNECTS;
+  #newestBucket = 0;
+
+  constructor(partition: number) {
+    this.partition = partition;
+  }
+
+  get isConnected(): boolean {
+    const [last] = this.connections;
+    return last !== undefined && last.disconnectReason === undefined;
+  }
+
+  /** The part that is stored. Undefined if the device was only refused, which anyone can cause. */
+  get state(): DeviceState | undefined {
+    const {
+      connections: [connection],
+      connectCount: connects,
+      published,
+      delivered,
+      dropped,
+      lastSeenMs,
+      lastPublished,
+      countedSinceMs,
+    } = this;
+    return (
+      connection && {
+        connection,
+        connects,
+        published,
+        delivered,
+        dropped,
+        lastSeenMs,
+        lastPublished,
+        countedSinceMs,
+      }
+    );
+  }
+
+  restore({
+    connection,
+    connects,
+    published,
+    delivered,
+    dropped,
+    lastSeenMs,
+    lastPublished,
+    countedSinceMs,
+  }: DeviceState): void {
+    const { disconnectedAtMs, disconnectReason: reason, disconnectDetail: detail } = connection;
+    this.connections = [toConnection(connection, disconnectedAtMs, reason && { reason, detail })];
+    Object.assign(this, { connectCount: connects, published, delivered, dropped, lastSeenMs, lastPublished });
+    this.countedSinceMs = countedSinceMs;
+  }
+
+  /** Estimated memory, without the client ID. */
+  get bytes(): number {
+    let bytes = RECORD_BYTES + 2 * (this.lastPublished?.mqttTopic?.length ?? 0);
+    for (const { user = '', disconnectDetail = '' } of this.connections)
+      bytes += EVENT_BYTES + 2 * (user.length + disconnectDetail.length);
+    for (const { user = '', reason } of this.refusals)
+      bytes += EVENT_BYTES + 2 * (user.length + reason.length);
+    return bytes;
+  }
+
+  connect(arrival: Arrival, nowMs: number): void {
+    if (this.connectCount++ > 0) this.#countReconnect(nowMs);
+    else this.countedSinceMs = arrival.connectedAtMs ?? nowMs;
+    this.connections = this.connections.slice(0, CONNECTIONS_MAX - 1).toSpliced(0, 0, toConnection(arrival));
+  }
+
+  disconnect(departure: Departure, nowMs: number): void {
+    const { activity, atMs = nowMs } = departure;
+    this.connections = this.connections.with(0, toConnection(this.connections[0]!, atMs, departure));
+    this.lastSeenMs = activity?.lastSeenMs ?? atMs;
+    if (departure.reason === 'hub-restarted' || departure.reason === 'node-lost') {
+      // The counts of this connection were lost with its process, so the totals would cover no known period.
+      Object.assign(this, { published: 0, delivered: 0, countedSinceMs: nowMs });
+    }
+    if (activity === undefined) return;
+    this.published += activity.published;
+    this.delivered += activity.delivered;
+    this.dropped += activity.dropped;
+    this.lastPublished = activity.lastPublished ?? this.lastPublished;
+  }
+
+  refuse(refusal: DeviceRefusal): void {
+    this.refusalCount++;
+    this.refusals = this.refusals.slice(0, REFUSALS_MAX - 1).toSpliced(0, 0, refusal);
+  }
+
+  reconnects(nowMs: number): number {
+    const expiredBuckets = Math.floor(nowMs / RECONNECT_BUCKET_MS) - this.#newestBucket;
+    let sum = 0;
+    for (const [age, count] of this.#reconnects.entries())
+      if (age + expiredBuckets < RECONNECT_BUCKETS) sum += count;
+    return sum;
+  }
+
+  warnings(nowMs: number): readonly DeviceWarning[] {
+    let takeovers = 0;
+    let losses = 0;
+    for (const { disconnectedAtMs = 0, disconnectReason: reason } of this.connections) {
+      if (disconnectedAtMs < nowMs - WARNING_WINDOW_MS) continue;
+      if (reason === 'taken-over') takeovers++;
+      else if (reason !== 'client-disconnect' && reason !== 'hub-shutdown') losses++;
+    }
+    const warnings: DeviceWarning[] = [];
+    if (takeovers >= DUPLICATE_TAKEOVERS) warnings.push('duplicate-id');
+    if (losses >= FLAPPING_LOSSES) warnings.push('flapping');
+    const refusedAtMs = this.refusals[0]?.atMs ?? -1;
+    if (!this.isConnected && refusedAtMs >= (this.connections[0]?.disconnectedAtMs ?? 0))
+      warnings.push('refused');
+    return warnings;
+  }
+
+  #countReconnect(nowMs: number): void {
+    const bucket = Math.max(this.#newestBucket, Math.floor(nowMs / RECONNECT_BUCKET_MS));
+    const shift = bucket - this.#newestBucket;
+    const counts = NO_RECONNECTS.map((_, age) => (age < shift ? 0 : this.#reconnects[age - shift]!));
+    this.#reconnects = counts.some(Boolean) ? counts.with(0, counts[0]! + 1) : ONE_RECONNECT;
+    this.#newestBucket = bucket;
+  }
+}
+
+/** Lists every field, so that all connections share one compact object layout. */
+export function toConnection(arrival: Arrival, atMs?: number, departure?: Departure): DeviceConnection {
+  return {
+    user: arrival.user,
+    address: arrival.address,
+    listener: arrival.listener,
+    protocol: arrival.protocol,
+    nodeId: arrival.nodeId,
+    connectedAtMs: arrival.connectedAtMs,
+    disconnectedAtMs: atMs,
+    disconnectReason: departure?.reason,
+    disconnectDetail: departure?.detail,
+  };
+}

@@ -1,0 +1,57 @@
+// Enforces session ownership.
+
+import { ANONYMOUS, extendPrincipal } from '../../../access/principals.ts';
+import type { Access, Hub, Principal, UserAdmin } from '../../../port/index.ts';
+import { MqttError, notAuthorized, unavailableError } from '../../errors.ts';
+import { REASON } from '../../reason-codes.ts';
+import { isOwnedBy } from '../persistence/session-rules.ts';
+import { hasUsedName, type StoredSession } from '../state-records/session-records.ts';
+
+/**
+ * @param owner undefined if there is no session, or if it was stored while security was disabled
+ * @throws MqttError if the session belongs to another user.
+ */
+export function checkOwner(
+  access: Access,
+  principal: Principal,
+  owner: Pick<Principal, 'name' | 'inProcess' | 'loginRules'> | undefined,
+): void {
+  if (!access.enforced || owner === undefined || isOwnedBy(owner, principal)) return;
+  access.denied(principal, 'alter', 'mqtt', `$session/${principal.clientId}`);
+  throw notAuthorized('The client ID belongs to another user');
+}
+
+/** @throws MqttError unless a connection with an empty client ID may take this session of its device. */
+export function checkStandIn(session: StoredSession | undefined): void {
+  if (session !== undefined && !hasUsedName(session)) return;
+  throw new MqttError('client-id', REASON.CLIENT_IDENTIFIER_NOT_VALID, 'The device uses its own client ID');
+}
+
+/**
+ * Whether the rules have moved a stored session's client ID from its owner to `principal`. That takes a rule that names
+ * the ID: a role, a lone `*` or the absence of rules would let a user take sessions that nobody gave it.
+ */
+export function inheritsSession(
+  { access, rules }: Hub,
+  principal: Principal,
+  owner: Principal | undefined,
+): boolean {
+  const { name, clientId } = principal;
+  if (owner === undefined || clientId === undefined || name === owner.name || name === ANONYMOUS)
+    return false;
+  if (access.allowsClientId(owner, clientId)) return false;
+  const { rule } = rules.explain(principal, 'write', 'client-id', clientId);
+  return rule?.effect === 'allow' && rule.name !== '*';
+}
+
+/** False if only one of this node and the node that ran {@link withGeneration} has seen a deletion of the user. */
+export function hasCurrentGeneration(users: UserAdmin, { name, generation = 0 }: Principal): boolean {
+  return users.generationOf(name) <= generation && generation <= users.generationForNewState(name);
+}
+
+/** Adds the user's current generation. @throws MqttError while a deletion of that name is being stored. */
+export function withGeneration(users: UserAdmin, principal: Principal): Principal {
+  const generation = users.generationForNewState(principal.name);
+  if (!Number.isFinite(generation)) throw unavailableError('The user is being deleted');
+  return generation === 0 ? principal : extendPrincipal(principal, { generation });
+}

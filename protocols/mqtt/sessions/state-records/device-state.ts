@@ -1,0 +1,34 @@
+// The last state of a device in `__mqtt_sessions`; see fleet/devices/device-store.ts.
+//
+//   key: `d`; client ID
+//   value: version = 1; the state as JSON
+import type { AppendRejected, DeviceConnection, DeviceCounters, LastPublished } from '../../../port/index.ts';
+import { openRecord } from './log-positions.ts';
+import { RecordWriter } from './record-bytes.ts';
+
+const VERSION = 1;
+
+export interface DeviceState extends Omit<DeviceCounters, 'refusals'> {
+  readonly connection: DeviceConnection;
+  readonly countedSinceMs?: number | undefined;
+  readonly lastSeenMs: number | undefined;
+  readonly lastPublished: LastPublished | undefined;
+}
+
+export interface DeviceStateRecords {
+  /** Returns the records that were loaded, by client ID. Later calls return none. */
+  take(): Iterable<readonly [clientId: string, value: Buffer]>;
+  /** Resolves with a failure, if there was any. On a single node, the records are not flushed at once. */
+  write(values: ReadonlyMap<string, Buffer | null>): Promise<undefined | AppendRejected>;
+}
+
+export function encodeDeviceState(state: DeviceState): Buffer {
+  const writer = new RecordWriter();
+  writer.byte(VERSION);
+  writer.string(JSON.stringify(state));
+  return writer.finish();
+}
+
+export function decodeDeviceState(value: Buffer): DeviceState {
+  return JSON.parse(openRecord(value, VERSION).parser.string());
+}

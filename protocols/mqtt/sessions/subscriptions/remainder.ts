@@ -1,0 +1,36 @@
+// The records that subscriptions had yet to receive when an UNSUBSCRIBE ended them.
+import { matchesLevels } from '../../../mapping/topic-filter.ts';
+import type { LogSource, Remainder, StartedSubscription } from './log-source.ts';
+import { hasStarted } from './session-subscription.ts';
+
+export const NO_REMAINDERS: readonly Remainder[] = [];
+
+/** The ended subscriptions whose remainder includes the record. */
+export function matchRemainders(
+  remainders: readonly Remainder[],
+  topic: string,
+  source: LogSource,
+  offset: number,
+): StartedSubscription[] {
+  const levels = topic.split('/');
+  return remainders.flatMap(({ subscriptions, ranges }) => {
+    const range = ranges.get(source);
+    if (range === undefined || offset < range.from || offset >= range.to) return [];
+    return subscriptions.filter(
+      (each) => matchesLevels(each.filter, levels) && hasStarted(each, source, offset),
+    );
+  });
+}
+
+const ITEM_BYTES = 128;
+
+/** Approximate memory. */
+export function remainderBytes(remainders: readonly Remainder[]): number {
+  let bytes = 0;
+  for (const { subscriptions, ranges } of remainders)
+    bytes += subscriptions.reduce(
+      (sum, { filter }) => sum + ITEM_BYTES + filter.length,
+      ranges.size * ITEM_BYTES,
+    );
+  return bytes;
+}

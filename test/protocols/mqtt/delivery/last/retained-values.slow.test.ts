@@ -1,0 +1,129 @@
+// Last values whose records have left the log, and whose topics have retained messages.
+import { existsSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { startCluster } from '../../../../helpers/cluster.ts';
+import { connect, publish, subscribe } from '../../../../helpers/mqtt-operations.ts';
+import { StallFreeClock } from '../../../../helpers/stall-free-clock.ts';
+import { OFF, start } from './fixture.ts';
+
+const RETAIN = { retain: true };
+
+/** Returns what a `$last/a/#` subscription receives ahead of a new message, with `*` for the retain flag. */
+async function subscribed(port: number): Promise<string[]> {
+  const client = await connect(port, { properties: { receiveMaximum: 1 } });
+  await subscribe(client, '$last/a/#', 'end');
+  await publish(await connect(port), 'end');
+  const texts: string[] = [];
+  for (;;) {
+    const { topic, payload, retain, messageId } = await client.expect('publish');
+    if (topic === 'end') return texts.sort();
+    texts.push(`${topic}=${payload}${retain ? '*' : ''}`);
+    client.send({ cmd: 'puback', messageId });
+  }
+}
+
+/** Only `a/quiet` and `a/back` end with their retained message. */
+async function publishStates(port: number): Promise<void> {
+  const client = await connect(port);
+  await publish(client, 'a/back', { payload: 'offline' });
+  for (const name of ['quiet', 'back', 'dead', 'cleared'])
+    await publish(client, `a/${name}`, { payload: 'online', ...RETAIN });
+  await publish(client, 'a/dead', { payload: 'offline' });
+  await publish(client, 'a/cleared', { payload: '', ...RETAIN });
+  await publish(client, 'a/reading', { payload: '21' });
+}
+
+async function deleteAll({ broker }): Promise<void> {
+  for (const log of broker.hub.topics.get('a').partitions)
+    expect(await log.deleteRecords(log.highWatermark)).toEqual({ logStartOffset: log.highWatermark });
+}
+
+const EXPECTED = { 'a/back': 'online', 'a/quiet': 'online' };
+const RECEIVED = ['a/back=online*', 'a/quiet=online*'];
+
+test.each([1, 4])(
+  'a retained message outlasts its record unless a later one followed, in %i partitions',
+  async (count) => {
+    const hub = await start();
+    await hub.createTopic('a', count);
+    await publishStates(hub.current().mqttPort);
+    await deleteAll(hub.current());
+    expect(await hub.values('a/#')).toEqual(EXPECTED);
+    expect(await subscribed(hub.current().mqttPort)).toEqual(RECEIVED);
+    const first = await hub.page('a/#', '&limit=1');
+    expect(first.items).toMatchObject([{ topic: 'a/back', bytes: 6, qos: 1, retain: true, kafkaTopic: 'a' }]);
+    expect((await hub.page('a/#', `&cursor=${first.next}`)).items).toMatchObject([{ topic: 'a/quiet' }]);
+
+    await expect.poll(() => existsSync(join(hub.dataDirectory(), 'last-values.cache'))).toBe(true);
+    await hub.crash();
+    expect(await hub.values('a/#')).toEqual(EXPECTED);
+    await hub.restart();
+    await hub.publish({ 'a/quiet': 'live' });
+    expect(await hub.values('a/#')).toEqual({ ...EXPECTED, 'a/quiet': 'live' });
+  },
+);
+
+test('retention at a start does not uncover a retained message that a record of the last run outdated', async () => {
+  const hub = await start();
+  await publishStates(hub.current().mqttPort);
+  await hub.restart('[storage]\ncheck_interval = "100ms"\n[topics.config]\n"retention.ms" = 1\n');
+  await expect.poll(() => hub.current().broker.hub.topics.partition('a', 0)!.logStartOffset).toBe(8);
+  expect(await hub.values('a/#')).toEqual(EXPECTED);
+});
+
+test('a tombstone in another partition hides a retained message, also after both have left the log', async () => {
+  const hub = await start();
+  await hub.createTopic('a', 2);
+  await hub.publish({ 'a/1': 'online' }, RETAIN);
+  const partition = 1 - (await hub.page('a/1')).items[0].partition;
+  await (await hub.producer()).send({ topic: 'a', messages: [{ key: 'a/1', partition, value: null }] });
+  await deleteAll(hub.current());
+  expect(await hub.values()).toEqual({});
+});
+
+test('a new index finds the retained messages whose records are gone, and forgets a cleared one', async () => {
+  const hub = await start(OFF);
+  await hub.publish({ 'a/1': 'online', 'a/2': 'online' }, RETAIN);
+  await deleteAll(hub.current());
+  await hub.restart('', () => rmSync(join(hub.dataDirectory(), 'last-values.cache'), { force: true }));
+  expect(await hub.values()).toEqual({ 'a/1': 'online', 'a/2': 'online' });
+  await hub.current().broker.messaging!.retained.clear('a/1');
+  expect(await hub.values()).toEqual({ 'a/2': 'online' });
+  await hub.current().broker.hub.topics.delete('a');
+  expect(await hub.values()).toEqual({});
+});
+
+test('every node of a cluster has the same values, also without a replica and after a restart', async () => {
+  const listener = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
+  const clock = new StallFreeClock();
+  using setTimer = vi.spyOn(clock, 'setTimer');
+  const cluster = await startCluster({
+    clock,
+    toml: `${listener}[[topic]]\nname = "a"\nreplication_factor = 1\n`,
+  });
+  onTestFinished(() => cluster.stop());
+  const values = async ({ adminUrl }) => {
+    const { items } = await (await fetch(`${adminUrl}/api/v1/mqtt/last-values?filter=a/%23`)).json();
+    return Object.fromEntries(items.map(({ topic, value }) => [topic, value]));
+  };
+  await publishStates(cluster.node(1).mqttPort);
+  // Only the leader is told before the deletion, so the other nodes rely on their timers.
+  for (const { broker } of cluster.nodes) {
+    await broker.hub.cluster.multiNode!.dataPlane.refreshOffsets();
+    expect(broker.messaging!.lastValues.status().unindexedRecords).toBeGreaterThan(0);
+  }
+  for (const [delayMs, callback] of [...setTimer.mock.calls]) if (delayMs === 60_000) callback();
+  for (const { broker } of cluster.nodes)
+    await expect.poll(() => broker.messaging!.lastValues.status().unindexedRecords).toBe(0);
+  await deleteAll(cluster.leaderOf('a'));
+  for (const node of cluster.nodes) {
+    await expect.poll(() => values(node)).toEqual(EXPECTED);
+    expect(await subscribed(node.mqttPort)).toEqual(RECEIVED);
+  }
+  const { nodeId } = cluster.nodes.find((node) => node !== cluster.leaderOf('a'))!;
+  await cluster.node(nodeId).stop();
+  const restarted = await cluster.start(nodeId);
+  await cluster.settled();
+  expect(await values(restarted)).toEqual(EXPECTED);
+});
