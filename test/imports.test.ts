@@ -14,6 +14,7 @@ const LAYERS = {
   'protocols/': 'kafka mqtt writes mapping net records access cluster port',
   'protocols/kafka/':
     'client network handlers requests quotas security configs shares fetch groups transactions records messages wire',
+  'protocols/mqtt/': 'admin bridge server fleet delivery sessions wire',
   'protocols/mqtt/server/': 'handlers input transports cluster standalone system security',
   'protocols/mqtt/fleet/': 'added commands devices',
   'protocols/mqtt/delivery/': 'work-queues share retained last durable dispatch backlog order',
@@ -271,6 +272,9 @@ describe('the checks', () => {
     ['storage/format/a.ts', 'storage/write/b.ts'],
     ['storage/unlisted/a.ts', 'storage/write/b.ts'],
     ['storage/base/a.ts', 'storage/errors.ts'],
+    ['protocols/mqtt/wire/packets/a.ts', 'protocols/mqtt/sessions/live/b.ts'],
+    ['protocols/mqtt/delivery/durable/a.ts', 'protocols/mqtt/fleet/devices/b.ts'],
+    ['protocols/mqtt/unlisted/a.ts', 'protocols/mqtt/wire/packets/b.ts'],
     ['protocols/kafka/a.ts', 'protocols/mqtt/b.ts'],
     ['protocols/mqtt/server/handlers/a.ts', 'protocols/mqtt/server/cluster/sessions/b.ts'],
     ['protocols/mqtt/client.ts', 'protocols/mqtt/server/standalone/b.ts'],
