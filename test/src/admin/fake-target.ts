@@ -192,6 +192,7 @@ function fakeHub(fake: FakeHub, log: Logger): Hub {
       ...SECURITY_DISABLED.access,
       allows: (...[, , , name]: Parameters<Hub['access']['allows']>) => !fake.hidden?.includes(name),
     },
+    erasures: { onErased: () => () => {} },
     clock: { now: () => NOW_MS, monotonic: () => 0, setTimer: () => ({ cancel() {} }) },
     log,
     memory: createMemoryBudget({ setTimer: () => ({ cancel() {} }) }),
