@@ -604,7 +604,7 @@ describe('after a crash', () => {
 test('devices send, the list of messages and the count of the queue show the expiry', async () => {
   const fleet = await startPump();
   expect(await fleet.polylog('devices send pump on --id on --wait 0s', 5)).toContain(
-    'The command is not sent after',
+    'The command expires at',
   );
   await fleet.polylog('devices send @all update --id update --wait 0s', 5);
   const { timestampMs, expiresAtMs } = await fleet.get('commands/on?to=pump');

@@ -40,7 +40,7 @@ export function formatStatus(
     );
   }
   if (state === 'waiting' && expiresAtMs !== null)
-    parts.push(line(`The command is not sent after ${formatTimestamp(expiresAtMs)}.`));
+    parts.push(line(`The command expires at ${formatTimestamp(expiresAtMs)}.`));
   if (isGroup && !listsMissing && (state === 'waiting' || state === 'dropped'))
     parts.push(line(`To list the devices that lack it: ${again} --missing`));
   else if (state === 'waiting') parts.push(line(`To ask again: ${again}`));
