@@ -23,7 +23,7 @@ const { values } = parseArgs({
     sensors: { type: 'string', default: '20' },
     steady: { type: 'string', default: '300' },
     rounds: { type: 'string', default: '3' },
-    'kafka-heap': { type: 'string', default: '256' },
+    'kafka-heap': { type: 'string', default: '192' },
     open: { type: 'boolean', default: false },
   },
 });
