@@ -78,7 +78,7 @@ export async function withHub<Result>(
       .replace(/127\.0\.0\.1:\d+/g, `${LOOPBACK}:0`)
       .replace('name = "local"', 'name = "http"')
       // The hub still checks the lifetime, but no script can outlast it.
-      .replace(/^keep_commands = .*$/m, `keep_commands = ${fleet.keepCommands ?? '"1d"'}`);
+      .replace(/(?<=^keep_commands = ).*$/m, fleet.keepCommands ?? 'true');
     writeFileSync(config, mergeToml(`${text}\n`, 'log.format = "json"'));
     const { mqttPort, adminUrl, pid, kill } = await startConfiguredHub(directory, config, [], program);
     const tls = { host: LOOPBACK, port: mqttPort, servername: 'localhost', ca: read('ca.pem') };
