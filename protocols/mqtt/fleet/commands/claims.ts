@@ -27,22 +27,29 @@ export function isBefore(position: LogPosition, ends: readonly LogPosition[]): b
 /**
  * The claim of the topic's first subscription, if the command is older than all of them.
  * @param claims by filter, oldest first
- * @param filters those to which the device has itself subscribed
+ * @param owner selects the filters to which the device has itself subscribed. Without it, all of them count
  */
 export function claimOf(
   claims: ReadonlyMap<string, Claim>,
   filters: Iterable<string>,
-  command: LogPosition & { readonly topic: string },
+  command: LogPosition,
+  topic: string,
+  owner?: { isOwn(filter: string): boolean },
 ): Claim | undefined {
   let first: Claim | undefined;
   for (const claim of claims.values())
-    if (isBefore(command, claim.ends) && matchesFilter(claim.filter, command.topic)) {
+    if (isBefore(command, claim.ends) && matchesFilter(claim.filter, topic)) {
       first = claim;
       break;
     }
   if (first === undefined) return undefined;
   for (const filter of filters)
-    if (matchesFilter(filter, command.topic) && !isBefore(command, claims.get(filter)?.ends ?? []))
+    if (
+      filter !== first.filter &&
+      owner?.isOwn(filter) !== false &&
+      matchesFilter(filter, topic) &&
+      !isBefore(command, claims.get(filter)?.ends ?? [])
+    )
       return undefined;
   return first;
 }

@@ -224,7 +224,7 @@ export class CommandSender {
     const { message, nowMs } = record;
     const topic = message.topicName;
     const isEarly = this.#claimOf(record) !== undefined;
-    const hasWaited = this.hasWaited(record, wasOffline);
+    const hasWaited = isEarly || this.hasWaited(record, wasOffline);
     if ((hasWaited && !session.hasCapacity) || (isEarly && !this.retained.admits(record))) return false;
     const subscription = isEarly ? this.retained.subscriptionFor(record, delivery.qos) : undefined;
     const qos = deliveredQos(session, delivery, message);
@@ -258,10 +258,9 @@ export class CommandSender {
   /** See {@link claimOf}. */
   #claimOf(record: DecodedRecord): Claim | undefined {
     if (this.#claims.size === 0) return undefined;
-    const position = stampedPositionOf(record);
-    if (!this.precedesClaim(position)) return undefined;
-    const filters = [...this.#session.subscriptions.keys()].filter((filter) => this.#owner.isOwn(filter));
-    return claimOf(this.#claims.view, filters, { ...position, topic: record.message.topicName });
+    const filters = this.#session.subscriptions.keys();
+    const topic = record.message.topicName;
+    return claimOf(this.#claims.view, filters, stampedPositionOf(record), topic, this.#owner);
   }
 
   #isLarge(record: DecodedRecord): boolean {

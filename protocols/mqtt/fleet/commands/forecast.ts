@@ -115,5 +115,5 @@ export function queuedByMqtt({
   return (command) =>
     command.qos > 0 &&
     own.some(({ filter, qos }) => qos > 0 && matchesFilter(filter, command.topic)) &&
-    claimOf(claims, filters, command) === undefined;
+    claimOf(claims, filters, command, command.topic) === undefined;
 }

@@ -32,7 +32,10 @@ export interface RetainedHost {
 export function commandOf(hub: Hub, record: DecodedRecord, entryOf?: EntryLookup): Command {
   const { topicName: topic, qos, remainingMs } = record.message;
   const expiry = remainingMs <= 0 ? 'passed' : Number.isFinite(remainingMs) ? 'pending' : 'none';
-  return { ...stampedPositionOf(record), topic, qos, expiry, retention: retentionOf(hub, record, entryOf) };
+  const retention = retentionOf(hub, record, entryOf);
+  // A spread with further properties is slow, and this runs twice for each waiting command.
+  const { topicId, partition, offset, stamp } = stampedPositionOf(record);
+  return { topicId, partition, offset, stamp, topic, qos, expiry, retention };
 }
 
 /** Like {@link commandOf}, according to the retained index as it is now. */
