@@ -6,7 +6,7 @@ import { PROMPT_WRITES_MIN, SEPARATE_WRITES } from '../../protocols/net/last-pac
 import { EARLY_ENDS_MAX, EARLY_ENDS_PER_SECOND, PacketSlicer } from '../../protocols/net/packet-slices.ts';
 import { sliceWrites, writtenPartOf } from '../../protocols/net/sliced-writes.ts';
 import { SOCKET_MEMORY } from '../../protocols/net/socket-memory.ts';
-import { timers } from '../../storage/base/timers.ts';
+import { holdTimersOf } from '../helpers/held-timers.ts';
 import { testRandom } from '../helpers/test-random.ts';
 
 const KIB = 1024;
@@ -193,11 +193,8 @@ describe('in a thread with many feeds', () => {
 
   beforeEach(() => {
     vi.mocked(SEPARATE_WRITES.take).mockReturnValue(1);
-    vi.spyOn(timers, 'setTimeout').mockImplementation((callback) => {
-      pause = callback;
-      const timer = { unref: () => timer, refresh: () => timer };
-      return timer;
-    });
+    const setTimeout = holdTimersOf('protocols/net/last-packet-delay.ts');
+    pause = () => setTimeout.mock.lastCall[0]();
   });
 
   /** Returns a transport whose last packet is delayed. */

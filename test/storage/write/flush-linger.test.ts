@@ -1,9 +1,9 @@
 // storage.flush_linger: which flushes wait, and what ends the wait.
-import { expect, it, onTestFinished, vi } from 'vitest';
-import { timers } from '../../../storage/base/timers.ts';
+import { expect, it, vi } from 'vitest';
 import { FlushLinger, PAUSE_LINGERS_MIN, SAMPLE_RECORDS } from '../../../storage/write/flush-linger.ts';
 import { TestClock } from '../../helpers/clocks.ts';
 import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
+import { holdTimersOf } from '../../helpers/held-timers.ts';
 import {
   append,
   logConfig,
@@ -68,8 +68,7 @@ async function openLingering(...configs) {
   );
   for (const log of logs) await append(log, [record('first')]).committed;
   sample(store.context.linger, clock, 1);
-  const setTimeout = vi.spyOn(timers, 'setTimeout').mockImplementation(() => ({}));
-  onTestFinished(() => setTimeout.mockRestore());
+  const setTimeout = holdTimersOf('storage/write/flush-linger.ts');
   return { store, clock, logs, setTimeout, endLinger: () => setTimeout.mock.lastCall[0]() };
 }
 
