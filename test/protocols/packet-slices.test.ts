@@ -189,12 +189,12 @@ describe('in a thread with many feeds', () => {
   const packet = packetOf(10);
   const burst = Buffer.concat([packet, packet, packet]);
   const counts = (slices: readonly Buffer[]) => slices.map(({ length }) => length / packet.length);
-  let pause: () => void;
+  let setTimeout: ReturnType<typeof holdTimersOf>;
+  const pause = () => setTimeout.mock.lastCall[0]();
 
   beforeEach(() => {
     vi.mocked(SEPARATE_WRITES.take).mockReturnValue(1);
-    const setTimeout = holdTimersOf('protocols/net/last-packet-delay.ts');
-    pause = () => setTimeout.mock.lastCall[0]();
+    setTimeout = holdTimersOf('protocols/net/last-packet-delay.ts');
   });
 
   /** Returns a transport whose last packet is delayed. */
@@ -216,7 +216,7 @@ describe('in a thread with many feeds', () => {
 
   test('the delayed packet waits a few milliseconds, so reports that are 50 ms apart are never delayed', async () => {
     const transport = await openFeed();
-    expect(vi.mocked(timers.setTimeout).mock.calls[0][1]).toBeLessThanOrEqual(5);
+    expect(setTimeout.mock.calls[0][1]).toBeLessThanOrEqual(5);
     for (let count = 0; count < 100; count++) {
       pause();
       transport.slices.length = 0;

@@ -154,6 +154,7 @@ export const SECURITY_PROBES: Probes = {
   'security.jwt.audience': probe(['hub', 'other'], [VALID, REVOKED], withToken, JWT),
   'security.jwt.audience_claim': probe([undefined, 'client_id'], [VALID, REVOKED], withToken, JWT),
   'security.jwt.user_claim': probe([undefined, 'email'], [VALID, REVOKED], withToken, JWT),
+  'security.jwt.customer_claim': probe([undefined, 'iss'], [VALID, [true, false]], withToken, JWT),
   'security.jwt.clock_tolerance': probe([undefined, '1s'], [VALID, [false, true]], withToken, JWT),
   'security.jwt.jwks_file': probe(
     [fileOf('first.json'), fileOf('second.json')],
