@@ -11,7 +11,7 @@ describe.each(MODES)('%s', { timeout: 90_000 }, (mode) => {
       await (await fleet.person('borg')).connect(),
     ];
     for (const client of [ann, bob]) await client.subscribeAsync('$share/app/readings/#', { qos: 1 });
-    await expect(ann.subscribeAsync('$queue/work/readings/#', { qos: 1 })).rejects.toThrow(/Not authorized/);
+    await expect(ann.subscribeAsync('$queue/jobs/readings/#', { qos: 1 })).rejects.toThrow(/Not authorized/);
     const admin = await fleet.device('admin');
     for (const name of ['a-1', 'a-1', 'b-1', 'b-1'])
       await admin.publishAsync(`readings/${name}`, '1', { qos: 1 });
