@@ -75,14 +75,14 @@ export interface ReadmissionOptions {
   readonly oldPasswordUntilMs?: number | undefined;
 }
 
-/** The customers of marked devices. A removal ends a device's assignment. */
-/** What happened to a device after the restored point. Neither is set if it was only erased. */
+/** A device's changes after the restored point. An erasure alone sets neither field. */
 export interface LaterChange {
   readonly hasLeftCustomer?: boolean;
-  /** It got a customer who must not see the point's messages. */
+  /** The device's new customer must not see the point's messages. */
   readonly hadNoHistory?: boolean;
 }
 
+/** The customers of marked devices. A removal ends a device's assignment. */
 export interface DeviceCustomers {
   /** False after a restore that could not read the later assignments. `{device}` then matches nothing. */
   readonly isConfirmed: boolean;

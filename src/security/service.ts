@@ -28,7 +28,7 @@ export interface SecurityService {
   close(): void;
 }
 
-/** The customers for whom `{device}` matches. */
+/** Looks up a device's customer for the `{device}` placeholder of access rules. */
 export interface DeviceOwners {
   ownerOf(device: string): string | undefined;
   onChange(listener: () => void): void;

@@ -101,7 +101,7 @@ function recordRefusal(
   const { principal } = client.authentication;
   const isDevice = clientId !== '' && clientId.length <= options.clientIdBytesMax && !principal?.inProcess;
   if (!isDevice || !client.isAwaitingConnect) return;
-  // The client is told only that its credentials are invalid.
+  // Only the device's history names the removal. The CONNACK reports invalid credentials.
   const isRemoved = error.code === 'authentication' && hub.users.devices.removed.has(clientId);
   directory.refused(clientId, {
     atMs: hub.clock.now(),

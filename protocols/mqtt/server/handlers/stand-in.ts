@@ -173,7 +173,7 @@ export class StandIn implements Attachment {
   }
 }
 
-/** Whether nothing is under way that the stored session would have to finish. */
+/** Whether the session has no unfinished delivery or exchange. */
 function isIdle(session: Session): boolean {
   const { commands, durable, lag, retained, shared, queues } = session;
   if (commands === undefined || commands.isSending || durable?.isHolding || retained?.isSending) return false;
