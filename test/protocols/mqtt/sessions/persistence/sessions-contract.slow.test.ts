@@ -19,7 +19,7 @@ import { startSecureHub } from '../../../../helpers/secure-hub.ts';
 import { willOn } from '../../roaming/roaming-fixture.ts';
 import { passwordOf } from '../../server/security/credentials.ts';
 import { credentials, listener } from '../../server/security/fixture.ts';
-import { leave, message, PERSISTENT, ping } from './sessions-fixture.ts';
+import { keysAfterConnect, leave, message, PERSISTENT, ping } from './sessions-fixture.ts';
 
 vi.setConfig({ testTimeout: 30_000, hookTimeout: 30_000 });
 
@@ -52,7 +52,7 @@ const MODES = [
       const node = await startSecureHub(`[server]\ndata_dir = "data"\n${TOML}`);
       return [node, () => node.stop()];
     },
-    storesPlainConnect: false,
+    storesHolder: false,
     countsExpiryAtConnect: false,
     terminationCode: 'administrative-action',
     retryMs: 10_000,
@@ -67,7 +67,7 @@ const MODES = [
       await cluster.settled();
       return [cluster.node(1), () => cluster.stop()];
     },
-    storesPlainConnect: true,
+    storesHolder: true,
     countsExpiryAtConnect: true,
     terminationCode: 'administrative',
     retryMs: 1000,
@@ -129,12 +129,10 @@ describe.each(MODES)('a session on $name', (mode) => {
     return (byMs) => (nowMs += byMs);
   }
 
-  it(`${mode.storesPlainConnect ? 'stores' : 'does not store'} a CONNECT without will or expiry`, async () => {
-    const { partitions } = node.broker.hub.topics.get(SESSIONS_TOPIC)!;
-    const recordCount = () => partitions.reduce((sum, { logEndOffset }) => sum + logEndOffset, 0);
-    const before = recordCount();
+  it(`stores ${mode.storesHolder ? 'the holder and' : 'only'} the device's state for a CONNECT without will or expiry`, async () => {
     expect((await connect('plain', {})).connack).toMatchObject({ reasonCode: 0, sessionPresent: false });
-    expect(recordCount() > before).toBe(mode.storesPlainConnect);
+    const keys = await keysAfterConnect(node.broker.hub, 'plain');
+    expect(keys).toEqual(mode.storesHolder ? ['oplain', 'dplain'] : ['dplain']);
     expect(admin().get('plain')).toBeUndefined();
   });
 

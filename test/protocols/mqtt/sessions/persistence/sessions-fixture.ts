@@ -1,15 +1,39 @@
 // Helpers for persistent sessions and simulated crashes.
 import type { IPublishPacket } from 'mqtt-packet';
-import { onTestFinished } from 'vitest';
+import { expect, onTestFinished } from 'vitest';
 import { createMqttFrontEnd } from '../../../../../protocols/mqtt/front-end.ts';
 import type { MqttOptions } from '../../../../../protocols/mqtt/options.ts';
+import { SESSIONS_TOPIC } from '../../../../../protocols/mqtt/sessions/state-records/session-records.ts';
+import type { Hub } from '../../../../../protocols/port/index.ts';
+import { readRanges } from '../../../../../protocols/records/read-ranges.ts';
 import type { Connected } from '../../../../helpers/mqtt-operations.ts';
 import { connect } from '../../../../helpers/mqtt-operations.ts';
+import { eventually } from '../../../../helpers/wait.ts';
 import type { Serving } from '../../front-end-fixture.ts';
 
 export const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
 
-export const stateLogOf = ({ hub }: Serving) => hub.stateLog('__mqtt_sessions');
+export const stateLogOf = ({ hub }: Serving) => hub.stateLog(SESSIONS_TOPIC);
+
+/** The keys of a real hub's committed session records, in the order of each partition. */
+async function storedKeys(hub: Hub): Promise<string[]> {
+  const keys: string[] = [];
+  const cursor = hub.cursor();
+  for (const partition of hub.topics.get(SESSIONS_TOPIC)!.partitions)
+    for await (const range of readRanges(partition, 0, partition.lastStableOffset))
+      for (cursor.reset(range); cursor.nextBatch(); )
+        while (cursor.nextRecord()) keys.push(cursor.bytes.toString('utf8', cursor.keyStart, cursor.keyEnd));
+  return keys;
+}
+
+/** Like {@link storedKeys}, once they include the device's last state, which is written at any time after CONNECT. */
+export function keysAfterConnect(hub: Hub, clientId: string): Promise<string[]> {
+  return eventually(async () => {
+    const keys = await storedKeys(hub);
+    expect(keys).toContain(`d${clientId}`);
+    return keys;
+  });
+}
 
 export async function leave(client: Connected): Promise<void> {
   client.send({ cmd: 'disconnect' });

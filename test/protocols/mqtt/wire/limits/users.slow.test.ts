@@ -13,6 +13,7 @@ import {
   persistent,
   USERS_AND_RULES,
 } from '../../server/security/fixture.ts';
+import { keysAfterConnect } from '../../sessions/persistence/sessions-fixture.ts';
 
 const QUOTA_EXCEEDED = 0x97;
 const config = (extra: string) =>
@@ -27,6 +28,7 @@ async function start(extra: string) {
       connect(hub.port('mqtt'), { ...credentials(user), ...fields }),
     reload: (text: string) => hub.reload(config(text)),
     logEnd: (topic: string) => hub.hub.topics.partition(topic, 0)?.logEndOffset,
+    keysAfterConnect: (clientId: string) => keysAfterConnect(hub.hub, clientId),
     async restart() {
       await hub.stop();
       hub = await startSecureHub(config(extra), { directory: directory.path });
@@ -107,9 +109,9 @@ it('charges wills to the producer quota, and stores no will that the user may no
   const will = (topic: string) => ({
     will: { topic, payload: Buffer.alloc(60_000), qos: 1 as const, retain: true },
   });
-  const end = hub.logEnd('__mqtt_sessions');
-  expect((await hub.as('bob', will('$SYS/broker/connection/b/state'))).connack.reasonCode).toBe(0);
-  expect(hub.logEnd('__mqtt_sessions')).toBe(end);
+  const bob = await hub.as('bob', { clientId: 'b', ...will('$SYS/broker/connection/b/state') });
+  expect(bob.connack.reasonCode).toBe(0);
+  expect(await hub.keysAfterConnect('b')).toEqual(['db']);
   expect((await hub.as('alice', will('plant/alice/w'))).connack.reasonCode).toBe(0);
   expect((await hub.as('alice', will('plant/alice/w'))).connack.reasonCode).toBe(QUOTA_EXCEEDED);
   // A device with a usual will gets no CONNACK, after which some clients would never reconnect.
