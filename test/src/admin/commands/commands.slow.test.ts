@@ -412,6 +412,7 @@ describe('among much unrelated traffic', () => {
       .flatMap((name) => hub.topics.get(name)!.partitions)
       .reduce((sum, { byteSize }) => sum + byteSize, 0);
     await hub.topicIndex.caughtUp();
+    await expect.poll(() => node.broker.messaging!.lastValues.refresh()).toBeUndefined();
     const requests = [() => lookUp(id), () => lookUp('own?to=s-2'), () => send(node, 's-2', { id: 'own' })];
     for (const request of requests) {
       // The first request may have to build the topic index.

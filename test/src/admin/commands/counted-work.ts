@@ -7,7 +7,8 @@ import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 export async function startCountedHub() {
   const directory = temporaryDirectory();
   const clock = new SkippingClock();
-  const toml = '[mqtt]\nreceipts_topic = "receipts"\n[[topic]]\nname = "commands"\n';
+  // The last-value index would read the same partitions in the background.
+  const toml = '[mqtt]\nreceipts_topic = "receipts"\nlast_values = false\n[[topic]]\nname = "commands"\n';
   const node = await startHub(directory.path, toml, { clock }, ['topics.partitions=1']);
   onTestFinished(async () => {
     vi.restoreAllMocks();

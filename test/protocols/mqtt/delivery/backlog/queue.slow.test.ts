@@ -166,7 +166,8 @@ it.each(['records', 'topic'])(
 it.each(['cmd/d7/#', '+/d7/set'])(
   'reads at most 32 KiB of the log for each message of %s',
   async (filter) => {
-    const site = await start();
+    // The last-value index would read the same partitions in the background.
+    const site = await start('mqtt.last_values=false');
     await site.sleep(filter);
     const keys = (first: number) => numbers(100, first).map((device) => `cmd/d${device}/set`);
     for (let round = 0; round < 8; round++)
