@@ -106,18 +106,6 @@ export interface CommandCutoffs {
   noteUpgrade(): Promise<void>;
 }
 
-type PartitionId = Pick<Partition, 'topicId' | 'partition'>;
-
-/** The commands with the retain flag that a limit kept out of the retained messages. */
-export interface UnretainedCommands {
-  includes(position: PartitionId & { readonly offset: number }): boolean;
-  /** The partition's leader calls this or {@link interrupt} for each record with the flag, in order. */
-  add(partition: Partition, offset: number): void;
-  interrupt(partition: Partition, isCommand: () => boolean): void;
-  /** Returns whether the earlier additions are durable. Never rejects. */
-  flush(): Promise<boolean>;
-}
-
 export interface Security {
   readonly access: Access;
   readonly authenticator: Authenticator;
@@ -132,7 +120,6 @@ export interface Hub extends Security {
   readonly topicIndex: TopicIndex;
   readonly arrivals: Arrivals;
   readonly commandCutoffs: CommandCutoffs;
-  readonly unretained: UnretainedCommands;
   readonly erasures: Erasures;
   readonly settings: HubSettings;
   readonly cluster: Cluster;

@@ -71,7 +71,6 @@ import { bindingOfMqttTopic } from './topics/schema-bindings.ts';
 import type { HubTopic } from './topics/topic.ts';
 import { TopicStore } from './topics/topic-store.ts';
 import { HubTopics } from './topics/topics.ts';
-import { StoredUnretainedCommands } from './unretained-commands.ts';
 
 const STATE_TOPIC_TIMEOUT_MS = 10_000;
 const STATE_TOPIC_RETRY_MS = 400;
@@ -221,7 +220,6 @@ export class LocalHub implements Hub {
   readonly topicIndex: HubTopicIndex;
   readonly arrivals: Hub['arrivals'];
   readonly commandCutoffs = new StoredCommandCutoffs();
-  readonly unretained = new StoredUnretainedCommands();
   readonly erasures: StoredErasures = new StoredErasures(this);
   readonly logDirs: HubLogDirs;
   readonly schemas: LazySchemas;
@@ -437,10 +435,9 @@ export class LocalHub implements Hub {
 
   /** @throws StorageError */
   async openCommandState(metaStore: MetaStore): Promise<void> {
-    const { clock, arrivals, topics } = this;
+    const { clock, arrivals } = this;
     const isUpgraded = () => allowsFeature(this.cluster, 'kept-lifetime');
     await this.commandCutoffs.open(metaStore, { clock, arrivals, isUpgraded });
-    await this.unretained.open(metaStore, clock, topics);
     await this.erasures.open(metaStore);
   }
 
@@ -450,7 +447,6 @@ export class LocalHub implements Hub {
     this.#reopener.close();
     this.logDirs.close();
     this.commandCutoffs.close();
-    this.unretained.close();
     this.erasures.close();
     this.mapping.redirects.close();
     for (const tailer of this.#tailers) tailer.close();

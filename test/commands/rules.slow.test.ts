@@ -1,11 +1,13 @@
 // The rules for waiting commands, with their lifetimes, at sizes on both sides of each limit.
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
+import { unretainedOf } from '../../protocols/mqtt/delivery/retained/unretained-commands.ts';
 import { OWN_TOPICS_MAX, SHARED_TOPICS_MAX } from '../../protocols/mqtt/fleet/commands/look-ahead.ts';
 import { Semaphore } from '../../storage/base/semaphore.ts';
 import { crashImageOf, expectCommands, Fleet, POLL, startFleet, tomlOf } from '../end-to-end/added-fleet.ts';
 import { SkippingClock } from '../helpers/clocks.ts';
 import { startCluster } from '../helpers/cluster.ts';
+import { writeRecord } from '../helpers/fake-mqtt-hub.ts';
 import { subscribe } from '../helpers/mqtt-operations.ts';
 import { unpackFixture } from '../release/data-archive.ts';
 import { newDirectory, spyOn } from '../src/backup/points/fixture.ts';
@@ -348,15 +350,43 @@ describe("a Kafka producer's retained command", () => {
     expect(await wakeUp(fleet, 'plug')).toEqual([...others, ...large]);
   });
 
+  test('waits among more than 4,096 retained ones, until the log loses it', SLOW, async () => {
+    const settings = 'keep_commands = "0s"\nretained_size_max = "100B"';
+    const before = await start(settings, 'plug');
+    await produce(before, 'plug/cleared', 'first', { ...RETAIN, partition: 0 });
+    const large = numbers(4200).map((number) => number.padEnd(101));
+    const { hub } = before.broker;
+    const publish = (subtopic: string, value: string) =>
+      hub.publish(hub.topics.partition('commands', 0)!, (writer) => {
+        writer.isMarked = true;
+        const record = { key: `commands/plug/${subtopic}`, value, headers: [['mqtt.retain', '1']] } as const;
+        writeRecord(writer, hub.clock.now(), record);
+      });
+    await Promise.all(large.flatMap((value) => [publish('large', value), publish('cleared', 'open')]));
+    await before.polylog('retained clear commands/plug/cleared');
+    const fleet = await restart(before, settings);
+    expect(await wakeUp(fleet, 'plug')).toEqual(large);
+
+    const log = fleet.broker.hub.topics.partition('commands', 0)!;
+    const isMarked = (offset: number) => unretainedOf(fleet.broker.hub).includes(log, offset);
+    expect([4095, 4097].map(isMarked)).toEqual([true, true]);
+    await log.deleteRecords(4097);
+    fleet.clock.skip(MINUTE);
+    await expect.poll(() => [4095, 4097].map(isMarked), POLL).toEqual([false, true]);
+  });
+
   test('that could not be retained waits on every node', SLOW, async () => {
-    const toml = `anonymous = true\n${tomlOf('keep_commands = "0s"\nretained_count_max = 0')}`;
+    const toml = `anonymous = true\n${tomlOf('keep_commands = "0s"\nretained_size_max = "100B"')}`;
     const cluster = await startCluster({ toml });
     onTestFinished(() => cluster.stop());
     const fleet = new Fleet(() => cluster.nodes.map(({ broker }) => broker));
     await fleet.add('plug');
+    const large = 'ON'.padEnd(101);
     for (const { broker } of cluster.nodes) {
-      await produce(fleet, 'plug', 'ON', RETAIN);
-      expect(await wakeUp(new Fleet(() => [broker]), 'plug')).toEqual(['ON']);
+      await produce(fleet, 'plug', 'open', RETAIN);
+      await broker.messaging!.retained.clear('commands/plug');
+      await produce(fleet, 'plug', large, RETAIN);
+      expect(await wakeUp(new Fleet(() => [broker]), 'plug')).toEqual([large]);
     }
   });
 });

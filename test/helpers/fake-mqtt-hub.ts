@@ -267,7 +267,6 @@ export class FakeHub implements Hub {
   readonly arrivals = new ArrivalClock(this.clock);
   readonly erasures = { versionOf() {}, coversDelayed: () => false, onErased: () => () => {} };
   readonly commandCutoffs = { current: {}, async raise() {}, async noteUpgrade() {} };
-  readonly unretained = { includes: () => false, add() {}, interrupt() {}, flush: async () => true };
   readonly log = new TestLog();
   readonly memory = createMemoryBudget(this.clock);
   readonly topics: FakeTopics;
@@ -530,7 +529,11 @@ function encodeBatch(offset: number, fill: (writer: RecordWriter) => void): Buff
   return Buffer.from(writer.chunk.bytes.subarray(batchAt, batchAt + byteLength));
 }
 
-function writeRecord(writer: RecordWriter, nowMs: number, record: Parameters<FakeHub['produce']>[1]): void {
+export function writeRecord(
+  writer: RecordWriter,
+  nowMs: number,
+  record: Parameters<FakeHub['produce']>[1],
+): void {
   const bytesOf = (text: string | Buffer) => (typeof text === 'string' ? Buffer.from(text) : text);
   const key = record.key === undefined ? undefined : bytesOf(record.key);
   const value = record.value === undefined ? undefined : bytesOf(record.value);

@@ -13,7 +13,6 @@ import {
   readTopicEntry,
   TOPIC_PREFIX,
 } from '../../hub/topics/meta-records.ts';
-import { UNRETAINED_PREFIX } from '../../hub/unretained-commands.ts';
 import { DECLARED_PREFIX } from '../../security/users/generations.ts';
 import { CATALOG_KEY, SETTINGS_KEY } from '../metadata/cluster-records.ts';
 import { type PartitionRecord, partitionKey } from '../metadata/records.ts';
@@ -65,10 +64,10 @@ export function singleNodeMetadata(entries: readonly MetaEntry[], nodeId: number
 /**
  * Equal for two states of the metadata only if topics, users, rules and quotas were constant between them. Counters,
  * redirects and the facts about commands are left out: a later state only skips IDs, makes readers search another topic, or
- * keeps expired commands expired and unretained ones waiting.
+ * keeps expired commands expired.
  */
 export function contentVersion(entries: readonly MetaEntry[]): string {
-  const omitted = [counterKeyOf(''), REDIRECTS_PREFIX, COMMANDS_PREFIX, UNRETAINED_PREFIX];
+  const omitted = [counterKeyOf(''), REDIRECTS_PREFIX, COMMANDS_PREFIX];
   const content = entries.filter(
     ({ key }) =>
       key === CATALOG_KEY || !(CLUSTER_ONLY.test(key) || omitted.some((prefix) => key.startsWith(prefix))),

@@ -405,15 +405,12 @@ export class RetainedMessages {
       cursor.offset < tailer.recoveryEnd &&
       this.#hub.cluster.multiNode === undefined;
     const isTooLarge = properties.length + payload.length > this.#limits.retainedSizeMax;
-    if (!wasAdmitted && (isTooLarge || !this.#hasRoomFor(topic, clientId !== undefined))) {
+    const isRefused = !wasAdmitted && (isTooLarge || !this.#hasRoomFor(topic, clientId !== undefined));
+    this.#markCommand(topic, cursor, tailer, isRefused);
+    if (isRefused) {
       this.#reportNotRetained(topic);
-      if (deviceTopicsOf(this.#hub.settings).isCommand(topic))
-        this.#hub.unretained.add(tailer.partition, sourceOffset);
       return undefined;
     }
-    this.#hub.unretained.interrupt(tailer.partition, () =>
-      deviceTopicsOf(this.#hub.settings).isCommand(topic),
-    );
     const { source } = tailer;
     const value = encodeRetained({
       qos: message.qos,
@@ -431,6 +428,15 @@ export class RetainedMessages {
     const expiresAtMs =
       message.expiryAt < 0 ? Number.POSITIVE_INFINITY : timestampMs + message.expirySeconds * 1000;
     return { topic, value, owner, stamp, defersFlush, source, sourceOffset, timestampMs, expiresAtMs };
+  }
+
+  /** A replay can retain a command that was refused before, and a log that lost its tail reuses offsets. */
+  #markCommand(topic: string, cursor: RecordCursor, tailer: RetainedTailer, isRefused: boolean): void {
+    const { offset, arrivalStamp: stamp } = cursor;
+    if (this.#table.unretained.includes(tailer.source, offset) === isRefused) return;
+    // The command was decided before the crash. If it was retained and cleared, its room may have been taken since.
+    if (offset < tailer.recoveryEnd && this.#table.isOutdated({ topic, stamp })) return;
+    if (!isRefused || deviceTopicsOf(this.#hub.settings).isCommand(topic)) tailer.mark(offset, isRefused);
   }
 
   #noteReplayed(topic: string, stamp: number, timestampMs: number, { source }: RetainedTailer): void {
@@ -470,8 +476,16 @@ export class RetainedMessages {
     this.#sweepTimer = this.#hub.clock.setTimer(SWEEP_INTERVAL_MS, () => {
       this.#pendingByTopic.dropIdle();
       this.#table.dropIdleCounts();
-      void this.#removeExpired().then(() => this.#scheduleSweep()); // never rejects
+      void Promise.all([this.#removeExpired(), this.#removeObsoleteMarks()]).then(() =>
+        this.#scheduleSweep(),
+      ); // never rejects
     });
+  }
+
+  /** The next sweep retries a failure. */
+  async #removeObsoleteMarks(): Promise<void> {
+    const changes = await this.#table.unretained.obsolete((key) => this.#table.leads(key));
+    if (changes.length > 0 && !this.#closed) await this.#indexing.delete(changes);
   }
 
   async #removeExpired(): Promise<void> {

@@ -18,6 +18,9 @@
 //   00 'p' topic ID 00 partition u32   tailer checkpoint: version u8, offset u48
 //   00 'o' MQTT topic                  the user who published its message: version u8, name. In the topic's partition
 //   00 'm'                             initialisation marker: version u8
+//   00 'u' topic ID '/' partition '/' offset
+//                                      the unretained commands among 4,096 offsets: version u8, then a bit for each
+//                                      offset, lowest first, without trailing zero bytes. The key's numbers are decimal
 
 import { Slabs } from '../../../../storage/base/slabs.ts';
 import type { Owner } from '../../../access/owners.ts';
@@ -32,6 +35,9 @@ const NO_CLIENT = 0xffff;
 const INTERNAL_KEY = 0x00;
 const POSITION_KEY = 0x70;
 const OWNER_KEY = 0x6f;
+const UNRETAINED_PREFIX = '\0u';
+
+export const UNRETAINED_CHUNK_OFFSETS = 4096;
 
 /** Total size of a value's fixed-width fields and length prefixes. */
 const FIXED_BYTES = 3 + 6 + 1 + 4 + 6 + 2 + 4;
@@ -186,6 +192,36 @@ export function encodePosition(offset: number): Buffer {
 
 export function decodePosition(value: Buffer): number | undefined {
   return value.length === 7 && value[0] === VERSION ? value.readUIntBE(1, 6) : undefined;
+}
+
+export interface UnretainedChunk extends SourcePartition {
+  readonly startOffset: number;
+  readonly bits: Uint8Array;
+}
+
+/** The key of the chunk that covers the offset. */
+export function unretainedKey({ topicId, partition }: SourcePartition, offset: number): string {
+  return `${UNRETAINED_PREFIX}${topicId}/${partition}/${offset - (offset % UNRETAINED_CHUNK_OFFSETS)}`;
+}
+
+export function isUnretainedKey(key: Buffer): boolean {
+  return key.toString('latin1', 0, UNRETAINED_PREFIX.length) === UNRETAINED_PREFIX;
+}
+
+/** Returns a tombstone if no bit is set. */
+export function encodeUnretained(bits: Uint8Array): Buffer | null {
+  const length = bits.findLastIndex((byte) => byte !== 0) + 1;
+  return length === 0 ? null : Buffer.concat([Buffer.of(VERSION), bits.subarray(0, length)]);
+}
+
+/** Returns undefined if the record is corrupt or has an unknown version. */
+export function decodeUnretained(key: string, value: Buffer): UnretainedChunk | undefined {
+  const fields = /^(.+)\/(\d+)\/(\d+)$/.exec(key.slice(UNRETAINED_PREFIX.length));
+  if (fields === null || value[0] !== VERSION || value.length > 1 + UNRETAINED_CHUNK_OFFSETS / 8)
+    return undefined;
+  // A view would keep the record's whole batch in memory.
+  const bits = new Uint8Array(value.subarray(1));
+  return { topicId: fields[1]!, partition: Number(fields[2]), startOffset: Number(fields[3]), bits };
 }
 
 /** A message's key as an MQTT string. */

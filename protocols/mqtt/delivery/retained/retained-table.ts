@@ -14,6 +14,7 @@ import {
   decodeRetained,
   expiresAtMs,
   isInternalKey,
+  isUnretainedKey,
   MARKER_KEY,
   ownerRecord,
   type RetainedMessage,
@@ -24,6 +25,7 @@ import { TableScan } from './table-scan.ts';
 import { TopicCounts } from './topic-counts.ts';
 import type { RetainedEntry, RetainedTopic, SourcePartition } from './topic-index.ts';
 import { hasExpired, TopicIndex } from './topic-index.ts';
+import { type UnretainedCommands, unretainedOf } from './unretained-commands.ts';
 
 export const RETAINED_TABLE = '__mqtt_retained';
 
@@ -42,7 +44,7 @@ const NOT_WRITTEN_BACK: AppendRejected = {
   message: `${RETAINED_TABLE} could not be written`,
 };
 
-/** Sets a topic's retained message, or deletes it if `value` is null. */
+/** Sets a topic's retained message or a chunk of {@link UnretainedCommands}, or deletes it if `value` is null. */
 export interface RetainedChange extends StampedChange {
   readonly value: Buffer | null;
   readonly owner?: Owner;
@@ -86,6 +88,7 @@ interface LogStats {
 export class RetainedTable {
   readonly index = new TopicIndex();
   readonly snapshots = new RetainedSnapshots(this.index);
+  readonly unretained: UnretainedCommands;
   /** For each source partition, the stored offset at which its `RetainedTailer` resumes after a restart. */
   readonly positions = new Map<SourcePartition, number>();
   /** Called when a state partition is unloaded or loaded again. */
@@ -96,7 +99,6 @@ export class RetainedTable {
   /** By state partition. */
   readonly #logStats = new Map<number, LogStats>();
   readonly #clock: Clock;
-  readonly #unretained: Hub['unretained'];
   /** Writes in flight by topic. The index does not reflect them yet. */
   readonly #writesInFlight = new TopicCounts();
   readonly #pendingWrites = new Set<Promise<unknown>>();
@@ -113,9 +115,9 @@ export class RetainedTable {
   #closed = false;
   #table: StateTable | undefined;
 
-  private constructor({ clock, unretained }: Hub, cacheBytesMax: number, cacheCountMax: number) {
-    this.#clock = clock;
-    this.#unretained = unretained;
+  private constructor(hub: Hub, cacheBytesMax: number, cacheCountMax: number) {
+    this.#clock = hub.clock;
+    this.unretained = unretainedOf(hub);
     this.#cache = new MessageCache(cacheBytesMax, cacheCountMax);
   }
 
@@ -172,6 +174,11 @@ export class RetainedTable {
 
   isWriting(topic: string): boolean {
     return this.#writesInFlight.has(topic);
+  }
+
+  /** Whether the table has a later change of the topic, and would skip this one. */
+  isOutdated(change: StampedChange): boolean {
+    return this.#order.isOutdated(change);
   }
 
   dropIdleCounts(): void {
@@ -326,11 +333,6 @@ export class RetainedTable {
     forward?: TableWriter,
   ): Promise<undefined | AppendRejected> {
     // A checkpoint must not become durable before the deferred changes that it covers.
-    if (!(await this.#unretained.flush()))
-      return {
-        refused: 'storage',
-        message: 'The list of commands that were not retained could not be stored',
-      };
     const flushFailure = await this.#openTable.flush?.();
     if (flushFailure !== undefined) return flushFailure;
     const byPartition = new Map<number, StateRecord[]>();
@@ -527,6 +529,10 @@ export class RetainedTable {
   #applyInternal(key: Buffer, value: Buffer | null): void {
     if (key.equals(MARKER_KEY)) {
       this.#hasMarker = value !== null;
+      return;
+    }
+    if (isUnretainedKey(key)) {
+      this.unretained.apply(key.toString(), value);
       return;
     }
     const ownership = decodeOwner({ key, value });

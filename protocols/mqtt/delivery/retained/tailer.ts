@@ -16,6 +16,7 @@ import type {
 } from '../../../port/index.ts';
 import type { RetainedChange } from './retained-table.ts';
 import type { SourcePartition } from './topic-index.ts';
+import { unretainedOf } from './unretained-commands.ts';
 
 const READ_BYTES = 256 * 1024;
 const WRITE_BACK_OFF = { minMs: 100, maxMs: 10_000 };
@@ -40,7 +41,7 @@ export interface RetainedTailerOptions {
   ): { readonly source: SourcePartition; readonly sourceOffset: number } | undefined;
   /** The table change for the cursor's current record, if any. */
   changeOf(cursor: RecordCursor, tailer: RetainedTailer): RetainedChange | undefined;
-  /** @param nextPosition the tailer's position after these changes; undefined during look-ahead */
+  /** @param nextPosition the tailer's position after these changes; undefined during look-ahead, or if more changes follow */
   write(
     changes: readonly RetainedChange[],
     nextPosition: number | undefined,
@@ -80,6 +81,8 @@ export class RetainedTailer {
   #lookAheadOffset = 0;
   /** Topics cleared by look-ahead, with the offset of the clearing record. Created on first use. */
   #clearedByLookAhead: Map<string, number> | undefined;
+  /** The calls of {@link mark} for the range being read. */
+  #marks: Map<number, boolean> | undefined;
   /** Set while table writes are failing. */
   #failure: AppendRejected | undefined;
   #cancelRetryDelay: (() => void) | undefined;
@@ -118,6 +121,12 @@ export class RetainedTailer {
   /** All records below this offset are reflected in the index. */
   get position(): number {
     return this.#position;
+  }
+
+  /** Stores whether a limit kept the command at `offset` from being retained. Only `changeOf` may call this. */
+  mark(offset: number, isUnretained: boolean): void {
+    this.#marks ??= new Map();
+    this.#marks.set(offset, isUnretained);
   }
 
   /** Whether subscribers may have received records that the table does not reflect yet. */
@@ -286,11 +295,13 @@ export class RetainedTailer {
   #processRange(range: RecordRange, isLookAhead: boolean): undefined | Promise<void> {
     if (this.#closed) return undefined;
     const changes = this.#changesIn(range, isLookAhead);
-    if (changes.length === 0) {
+    const marks = this.#marks;
+    this.#marks = undefined;
+    if (changes.length === 0 && marks === undefined) {
       this.#finish(range, isLookAhead);
       return undefined;
     }
-    return this.#write(changes, range, isLookAhead);
+    return this.#write(changes, marks, range, isLookAhead);
   }
 
   #finish(range: RecordRange, isLookAhead: boolean): void {
@@ -339,10 +350,18 @@ export class RetainedTailer {
   }
 
   /** Retries until the write succeeds. No further range is read in the meantime. */
-  async #write(changes: readonly RetainedChange[], range: RecordRange, isLookAhead: boolean): Promise<void> {
+  async #write(
+    changes: readonly RetainedChange[],
+    marks: ReadonlyMap<number, boolean> | undefined,
+    range: RecordRange,
+    isLookAhead: boolean,
+  ): Promise<void> {
     const rewinds = this.#rewinds;
     for (let retries = 0; ; retries++) {
-      const failure = await this.#options.write(changes, isLookAhead ? undefined : range.nextOffset);
+      // The marks come first, because recovery skips a record if the table has a later one of its topic.
+      const failure =
+        (marks && (await this.#writeMarks(marks))) ??
+        (await this.#options.write(changes, isLookAhead ? undefined : range.nextOffset));
       if (failure === undefined) break;
       if (this.#closed) return;
       if (this.#failure === undefined && failure.refused !== 'fenced-epoch') {
@@ -357,6 +376,10 @@ export class RetainedTailer {
     }
     this.#failure = undefined;
     if (rewinds === this.#rewinds) this.#finish(range, isLookAhead);
+  }
+
+  #writeMarks(marks: ReadonlyMap<number, boolean>): Promise<undefined | AppendRejected> {
+    return this.#options.write(unretainedOf(this.#options.hub).changesFor(this.source, marks), undefined);
   }
 
   #delay(delayMs: number): Promise<void> {

@@ -8,6 +8,7 @@ import type { EarlyValue, EarlyValues } from '../../delivery/retained/early-valu
 import { earlyValuesOf } from '../../delivery/retained/retained-delivery.ts';
 import type { RetainedMessages } from '../../delivery/retained/retained-messages.ts';
 import type { RetainedEntry } from '../../delivery/retained/topic-index.ts';
+import { unretainedOf } from '../../delivery/retained/unretained-commands.ts';
 import type { Session } from '../../sessions/live/session.ts';
 import {
   isSamePosition,
@@ -48,10 +49,9 @@ function retentionOf(hub: Hub, record: DecodedRecord, entryOf?: EntryLookup): Co
   if (!retain) return 'none';
   if (payloadStart === payloadEnd) return entryOf ? 'withdrawn' : 'current';
   const position = stampedPositionOf(record);
+  if (unretainedOf(hub).includes(position, position.offset)) return 'none';
   const entry = entryOf?.(topicName);
-  if (entry !== undefined && isSamePosition(position, stampedPositionOf(entry))) return 'current';
-  if (hub.unretained.includes(position)) return 'none';
-  if (entryOf === undefined) return 'current';
+  if (!entryOf || (entry && isSamePosition(position, stampedPositionOf(entry)))) return 'current';
   // An older value shows that the command was never retained.
   return entry === undefined || precedes(position, stampedPositionOf(entry)) ? 'withdrawn' : 'none';
 }
