@@ -11,6 +11,7 @@ import { writeRecord } from '../helpers/fake-mqtt-hub.ts';
 import { subscribe } from '../helpers/mqtt-operations.ts';
 import { unpackFixture } from '../release/data-archive.ts';
 import { newDirectory, spyOn } from '../src/backup/points/fixture.ts';
+import { captureCommand } from '../src/cli/run-command.ts';
 import { CLEAN, drain, numbers, powerOff, produce, send, wakeUp } from './traffic.ts';
 
 const MINUTE = 60_000;
@@ -348,6 +349,20 @@ describe("a Kafka producer's retained command", () => {
     if (others.length === 1) await before.polylog('retained clear commands/plug/cleared');
     const fleet = await restart(before, settings);
     expect(await wakeUp(fleet, 'plug')).toEqual([...others, ...large]);
+  });
+
+  test('that could not be retained waits after a restore, unlike a cleared one', async () => {
+    const settings = 'keep_commands = "0s"\nretained_size_max = "100B"';
+    const before = await start(settings, 'plug');
+    const large = 'ON'.padEnd(101);
+    for (const value of ['open', large]) await produce(before, 'plug', value, RETAIN);
+    await before.polylog('retained clear commands/plug');
+    const workingDirectory = newDirectory();
+    await before.polylog(`backup ${workingDirectory}/hub.tar`);
+    expect(await captureCommand('restore hub.tar data', '', { workingDirectory })).toMatchObject({
+      exitCode: 0,
+    });
+    expect(await wakeUp(await startFleet(workingDirectory, settings), 'plug')).toEqual([large]);
   });
 
   test('waits among more than 4,096 retained ones, until the log loses it', SLOW, async () => {
