@@ -3,13 +3,14 @@
 import { ageMs } from '../../../../storage/base/wall-time.ts';
 import type { Clock, Partition } from '../../../port/index.ts';
 import type { Session } from '../../sessions/live/session.ts';
+import type { StampedPosition } from '../../sessions/state-records/stamped-position.ts';
 import type { Delivery } from '../../sessions/subscriptions/deliveries.ts';
 import type { LogSource, Origin } from '../../sessions/subscriptions/log-source.ts';
 import type { MessageView } from '../../wire/records/message-view.ts';
 import { isForOthers } from './readable-filters.ts';
 import { applyNoLocal, type Verdict } from './rule.ts';
 
-export abstract class DecodedRecord implements Origin {
+export abstract class DecodedRecord implements Origin, StampedPosition {
   readonly message: MessageView;
   isReplay = false;
   /** It arrived while its subscriber was offline. */
@@ -30,6 +31,14 @@ export abstract class DecodedRecord implements Origin {
 
   get source(): Partition {
     return this.logSource!.partition;
+  }
+
+  get topicId(): string {
+    return this.source.topicId;
+  }
+
+  get partition(): number {
+    return this.source.partition;
   }
 
   get sourceOffset(): number {

@@ -42,6 +42,7 @@ const STEPS_PER_CHECK = 2000;
  * this many records after a change, a session tests its own filters. Otherwise a returning fleet would be quadratic.
  */
 const OWN_MATCHES = 256;
+const NO_START = Number.POSITIVE_INFINITY;
 
 export class Matcher {
   readonly #subscriber: QueueOwner;
@@ -49,8 +50,11 @@ export class Matcher {
   readonly #session: Session | undefined;
   readonly #options: MatcherOptions;
   #uncheckedSteps = 0;
-  /** The highest offset at which a subscription starts in the partition being read; −1 until it is needed. */
-  #lastStart = -1;
+  /** The next offset at which a subscription starts in the partition being read; −1 until it is needed. */
+  #nextStart = -1;
+  /** The result of the last scan, which holds for the topic's further records before `#nextStart`. */
+  #scannedTopic: string | undefined;
+  #scanned: Delivery<unknown> | undefined;
   #treeVersion = -1;
   #ownMatchesLeft = 0;
 
@@ -60,9 +64,9 @@ export class Matcher {
     this.#options = options;
   }
 
-  /** Call before each synchronous run of records from one partition. */
+  /** Call before each synchronous run of records from one partition, and when the subscriptions change. */
   begin(): void {
-    this.#lastStart = -1;
+    this.#nextStart = -1;
     const { version } = this.#options.tree;
     if (version !== this.#treeVersion)
       this.#ownMatchesLeft = hasFewFilters(this.#subscriber) ? OWN_MATCHES : 0;
@@ -94,17 +98,19 @@ export class Matcher {
         matchRemainders(remainders, match.topic, source, offset),
       );
     }
-    if (this.#ownMatchesLeft > 0) {
-      this.#ownMatchesLeft--;
-      return this.#scan(match.topic, source, offset);
-    }
     const session = this.#session;
-    if (session !== undefined && match.deferred?.has(session) !== true) {
+    if (this.#ownMatchesLeft > 0) this.#ownMatchesLeft--;
+    else if (session !== undefined && match.deferred?.has(session) !== true) {
       const delivery = findDelivery(match.deliveries, session);
-      if (!delivery || !this.#predatesSubscription(source, offset)) return delivery;
+      if (!delivery || this.#nextStartAfter(source, offset) === NO_START) return delivery;
     }
-    if (!this.#mayScan(scanSteps(this.#subscriber, match.topic))) return 'costly';
-    return this.#scan(match.topic, source, offset);
+    this.#nextStartAfter(source, offset);
+    if (match.topic !== this.#scannedTopic) {
+      if (!this.#mayScan(scanSteps(this.#subscriber, match.topic))) return 'costly';
+      this.#scanned = this.#scan(match.topic, source, offset);
+      this.#scannedTopic = match.topic;
+    }
+    return this.#scanned;
   }
 
   async waitForTurn(): Promise<void> {
@@ -126,14 +132,16 @@ export class Matcher {
     );
   }
 
-  /** Whether any subscription starts after this offset. */
-  #predatesSubscription(source: LogSource, offset: number): boolean {
-    if (this.#lastStart < 0) {
-      this.#lastStart = 0;
-      for (const { starts } of this.#subscriber.subscriptions.values())
-        this.#lastStart = Math.max(this.#lastStart, starts.get(source) ?? 0);
+  /** Forgets the last scan if a subscription may have started since. */
+  #nextStartAfter(source: LogSource, offset: number): number {
+    if (offset < this.#nextStart) return this.#nextStart;
+    this.#scannedTopic = undefined;
+    this.#nextStart = NO_START;
+    for (const { starts } of this.#subscriber.subscriptions.values()) {
+      const start = starts.get(source) ?? 0;
+      if (start > offset) this.#nextStart = Math.min(this.#nextStart, start);
     }
-    return offset < this.#lastStart;
+    return this.#nextStart;
   }
 
   #mayScan(steps: number): boolean {

@@ -151,6 +151,7 @@ export class QueueReader {
 
   subscriptionsChanged(): void {
     this.#resetSearch();
+    this.#matcher.begin();
     this.#changedAtVersion = this.#options.tree.version;
     for (const cursor of this.#cursors.values()) cursor.place = undefined;
   }

@@ -17,13 +17,17 @@ export const QUEUE_FILTERS_MAX = 64;
 /** The MQTT topics whose messages are commands. */
 export class CommandTopics {
   readonly #filters: readonly string[];
+  #lastTopic: string | undefined;
+  #includesLast = false;
 
   constructor(filters: readonly string[]) {
     this.#filters = filters;
   }
 
   includes({ topicName }: { readonly topicName: string }): boolean {
-    return this.#filters.some((filter) => matchesFilter(filter, topicName));
+    if (topicName !== this.#lastTopic) this.#includesLast = matchesAny(this.#filters, topicName);
+    this.#lastTopic = topicName;
+    return this.#includesLast;
   }
 
   /** The filters that match the commands among a filter's messages. */
@@ -88,4 +92,8 @@ export function preparedSubscription(
 function filterOf({ levels, hasMultiLevelWildcard }: Pattern): string {
   const texts = levels.map((level) => (level.kind === 'any' ? '+' : level.text));
   return (hasMultiLevelWildcard ? [...texts, '#'] : texts).join('/');
+}
+
+export function matchesAny(filters: readonly string[], topic: string): boolean {
+  return filters.some((filter) => matchesFilter(filter, topic));
 }

@@ -23,6 +23,7 @@ import {
   baseFilters,
   CommandTopics,
   coversFilter,
+  matchesAny,
   preparedSubscription,
   QUEUE_FILTERS_MAX,
 } from './command-filters.ts';
@@ -76,6 +77,10 @@ export class CommandQueue implements CommandListener<Session> {
   #hasMovedOn = false;
   #hasNewSubscriptions = false;
   #fullTimer: Timer | undefined;
+  /** Consecutive commands often share a topic. A change of subscriptions replaces `matched` or `#unclaimed`. */
+  #last:
+    | { topic: string; matched: object; unclaimed: object; own: Delivery<Session> | undefined }
+    | undefined;
 
   constructor(session: Session, stored: StoredRecords, { isKept, lifetime }: QueueRules, host: HeldHost) {
     const { isPrepared, isQueueOnly, hasConnected, wasPrepared } = stored.session;
@@ -183,9 +188,7 @@ export class CommandQueue implements CommandListener<Session> {
     if (this.pause.hasLeft) return false;
     const record = origin as DecodedRecord;
     const { message } = record;
-    const topic = message.topicName;
-    const isPrepared = this.#unclaimed.some((filter) => matchesFilter(filter, topic));
-    const own = isPrepared ? this.#ownDelivery(topic) : matched;
+    const own = this.#ownPartOf(matched, message.topicName);
     if (this.#isEcho(record)) {
       if (own === undefined || this.sender.hasWaited(record, record.wasOffline)) return true;
     } else if (own === undefined) return this.#isReplay(record) || this.#passOver(record);
@@ -206,7 +209,7 @@ export class CommandQueue implements CommandListener<Session> {
     if (!isHeld && this.isSending) return false;
     const fate = sender.decide(record, delivery, wasOffline, !isHeld);
     if (fate !== 'send') return fate !== 'wait' && record.drop(session, fate);
-    return isHeld ? this.#held.add(record, true) : sender.send(record, delivery, record, 0, wasOffline);
+    return isHeld ? this.#held.add(record, true) : sender.send(record, delivery, record, 0);
   }
 
   allowsRuns(topicName: string, hasQos: boolean): boolean {
@@ -290,6 +293,15 @@ export class CommandQueue implements CommandListener<Session> {
     const { message } = record;
     if (!this.#isKept || !message.isFrom(this.#session.clientIdBytes)) return false;
     return this.includes(message) && !this.#isReplay(record);
+  }
+
+  #ownPartOf(matched: Delivery<Session>, topic: string): Delivery<Session> | undefined {
+    const last = this.#last;
+    const unclaimed = this.#unclaimed;
+    if (last?.matched === matched && last.topic === topic && last.unclaimed === unclaimed) return last.own;
+    const own = matchesAny(unclaimed, topic) ? this.#ownDelivery(topic) : matched;
+    this.#last = { matched, topic, unclaimed, own };
+    return own;
   }
 
   #ownDelivery(topic: string): Delivery<Session> | undefined {

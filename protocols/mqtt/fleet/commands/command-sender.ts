@@ -6,7 +6,7 @@ import { deliveredQos } from '../../delivery/backlog/rule.ts';
 import type { Session } from '../../sessions/live/session.ts';
 import { owedNotesOf, owedTopicsOf, type QueueNotes } from '../../sessions/state-records/held-record.ts';
 import type { LogPosition } from '../../sessions/state-records/log-positions.ts';
-import { type StampedPosition, stampedPositionOf } from '../../sessions/state-records/stamped-position.ts';
+import type { StampedPosition } from '../../sessions/state-records/stamped-position.ts';
 import type { Delivery } from '../../sessions/subscriptions/deliveries.ts';
 import type { Origin } from '../../sessions/subscriptions/log-source.ts';
 import { packetLength } from '../../wire/packets/publish-writer.ts';
@@ -51,6 +51,9 @@ export class CommandSender {
   readonly #claims = new LazyMap<string, Claim>();
   /** See {@link owedTopicsOf}. */
   #possiblyOwed: Map<string, number> | undefined;
+  /** What {@link decide} has found out about the command that {@link send} gets next. */
+  #isClaimed = false;
+  #hasWaited = false;
   #nextWriteAtMs = 0;
   #oversized: QueueNotes['oversized'];
 
@@ -136,7 +139,9 @@ export class CommandSender {
     const topic = message.topicName;
     const claim = delivery && this.#claimOf(record);
     const lifetime = delivery === undefined ? this.#latestLifetime : (claim?.lifetime ?? this.#lifetime);
-    if (!wasOffline && claim === undefined && !isOlder(stamp, lifetime)) return 'send';
+    this.#isClaimed = claim !== undefined;
+    this.#hasWaited = wasOffline || this.#isClaimed || isOlder(stamp, lifetime);
+    if (!this.#hasWaited) return 'send';
     const isSending = isNext && this.#session.hasCapacity;
     if (!this.lookAhead.isReady(record, isSending)) return 'wait';
     const qos = delivery ? deliveredQos(this.#session, delivery, message) : 0;
@@ -199,7 +204,7 @@ export class CommandSender {
   isOversized(record: DecodedRecord, sends: number): boolean {
     const { bytes = Number.POSITIVE_INFINITY, ends = [] } = this.#oversized ?? {};
     if (sends === 0 || payloadBytesOf(record) < bytes || !this.#isLarge(record)) return false;
-    return isBefore(stampedPositionOf(record), ends);
+    return isBefore(record, ends);
   }
 
   /** The device has left a command unacknowledged in all of its attempts. */
@@ -212,27 +217,20 @@ export class CommandSender {
     this.#host.oversized.add(this.#session.clientId, this.#oversized.bytes);
   }
 
-  /** Call after {@link decide}. Returns false if the client is blocked, or {@link pending} is set. */
-  send(
-    record: DecodedRecord,
-    delivery: Delivery<Session>,
-    origin: Origin,
-    sends: number,
-    wasOffline: boolean,
-  ): boolean {
+  /** Call right after {@link decide}. Returns false if the client is blocked, or {@link pending} is set. */
+  send(record: DecodedRecord, delivery: Delivery<Session>, origin: Origin, sends: number): boolean {
     const session = this.#session;
     const { message, nowMs } = record;
     const topic = message.topicName;
-    const isEarly = this.#claimOf(record) !== undefined;
-    const hasWaited = isEarly || this.hasWaited(record, wasOffline);
-    if ((hasWaited && !session.hasCapacity) || (isEarly && !this.retained.admits(record))) return false;
-    const subscription = isEarly ? this.retained.subscriptionFor(record, delivery.qos) : undefined;
+    if (this.#hasWaited && !session.hasCapacity) return false;
+    if (this.#isClaimed && !this.retained.admits(record)) return false;
+    const subscription = this.#isClaimed ? this.retained.subscriptionFor(record, delivery.qos) : undefined;
     const qos = deliveredQos(session, delivery, message);
     const { source, sourceOffset, logSource } = origin;
     const counted = qos === 0 ? origin : { source, sourceOffset, logSource, nowMs, commandSends: sends + 1 };
     const inFlightCount = session.inFlight.size;
     const wasStored = session.durable?.isStored === true;
-    const isOverruled = hasWaited && this.#storeBeforeSending(record);
+    const isOverruled = this.#hasWaited && this.#storeBeforeSending(record);
     // RETAIN is always set on messages sent for a new subscription [MQTT-3.3.1-8].
     if (!record.send(session, subscription ? { ...delivery, retainAsPublished: true } : delivery, counted))
       return false;
@@ -240,8 +238,7 @@ export class CommandSender {
     if (qos > 0 && session.inFlight.size === inFlightCount) return true;
     const packetId = qos === 0 ? 0 : session.inFlight.lastPacketId;
     if (isOverruled) this.owed.add(topic);
-    else if (!this.lookAhead.hasLater(topic, stampedPositionOf(record)))
-      this.owed.noteLastSent(topic, packetId);
+    else if (!this.lookAhead.hasLater(topic, record)) this.owed.noteLastSent(topic, packetId);
     if (qos === 1) this.repeatable.add(topic, packetId, wasStored);
     else this.repeatable.overtake(topic);
     return true;
@@ -250,7 +247,7 @@ export class CommandSender {
   /** Returns whether the command has later ones. Its packet then waits until the topic is stored as owed. */
   #storeBeforeSending(record: DecodedRecord): boolean {
     const topic = record.message.topicName;
-    if (!this.lookAhead.hasLater(topic, stampedPositionOf(record))) return false;
+    if (!this.lookAhead.hasLater(topic, record)) return false;
     if (!this.owed.isListed(topic)) this.#session.durable!.hold(NO_PACKET);
     return true;
   }
@@ -259,8 +256,7 @@ export class CommandSender {
   #claimOf(record: DecodedRecord): Claim | undefined {
     if (this.#claims.size === 0) return undefined;
     const filters = this.#session.subscriptions.keys();
-    const topic = record.message.topicName;
-    return claimOf(this.#claims.view, filters, stampedPositionOf(record), topic, this.#owner);
+    return claimOf(this.#claims.view, filters, record, record.message.topicName, this.#owner);
   }
 
   #isLarge(record: DecodedRecord): boolean {

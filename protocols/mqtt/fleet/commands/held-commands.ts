@@ -371,7 +371,7 @@ export class HeldCommands {
     // A write to the socket can end the connection, whose final state must then lack the command.
     const index = this.#entries.indexOf(entry);
     this.#remove(entry);
-    if (sender.send(record, delivery, originOf(command), command.sends, entry.wasOffline)) return;
+    if (sender.send(record, delivery, originOf(command), command.sends)) return;
     entry.isDue = true;
     this.#entries.splice(index, 0, entry);
   }

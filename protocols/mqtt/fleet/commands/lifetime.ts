@@ -20,6 +20,8 @@ export class Lifetime {
   readonly #cutoffs: Cutoffs;
   readonly #atMs: number;
   readonly #atMonotonicMs: number;
+  /** By `isQueued`: a stamp whose lifetime has not ended, so that no later one's has. */
+  readonly #aliveFrom = [UNLIMITED, UNLIMITED];
 
   constructor(hub: Hub, { commandLifetimeMs, keptLifetimeMs }: LifetimeSettings) {
     this.#hub = hub;
@@ -42,7 +44,10 @@ export class Lifetime {
   }
 
   hasEnded(stamp: number, isQueued: boolean): boolean {
-    return this.isFinal(stamp, isQueued) || this.ageMs(stamp) >= this.#settingMs(stamp, isQueued);
+    if (stamp >= this.#aliveFrom[+isQueued]!) return false;
+    if (this.isFinal(stamp, isQueued) || this.ageMs(stamp) >= this.#settingMs(stamp, isQueued)) return true;
+    if (stamp > (this.#cutoffs.upgrade?.stamp ?? 0)) this.#aliveFrom[+isQueued] = stamp;
+    return false;
   }
 
   /** Whether a cutoff has passed the command, so that no later setting or clock revives it. */

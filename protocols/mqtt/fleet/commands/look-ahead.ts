@@ -99,7 +99,8 @@ export class LookAhead {
   }
 
   /** @param isSending whether the commands that have arrived since the last read matter too */
-  isReady({ source, offset }: DecodedRecord, isSending: boolean): boolean {
+  isReady(record: DecodedRecord, isSending: boolean): boolean {
+    const { source, offset } = record;
     if (this.#isEvicted) void this.read(isSending);
     if (this.pending !== undefined) return false;
     const ends = this.#backlog?.ends;
@@ -107,6 +108,8 @@ export class LookAhead {
       if (isSending) this.#isFresh = false;
       return true;
     }
+    // No further command can change the fate of one that a plain command follows.
+    if (hasLater(record, this.stateOf(record.message.topicName)?.newestPlain)) return true;
     const isUnread = ({ source, end }: QueueCursor) => end > (ends?.get(source.partition) ?? end);
     if (
       ends
