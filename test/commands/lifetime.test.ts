@@ -2,6 +2,9 @@ import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { Lifetime } from '../../protocols/mqtt/fleet/commands/lifetime.ts';
 import type { Cutoffs } from '../../protocols/port/hub.ts';
+import { ArrivalClock } from '../../storage/clock/arrival-clock.ts';
+import { GuardedClock } from '../../storage/clock/guarded-clock.ts';
+import { TestClock } from '../helpers/clocks.ts';
 
 const MINUTE_MS = 60_000;
 const NOW = 200;
@@ -20,6 +23,23 @@ it('expires a command from after the upgrade, although an older one was spared',
   const lifetime = lifetimeOf({ upgrade: { stamp: 50, lifetimeMs: 0 } }, 0, undefined);
   const ended = [0, 50, 51, 140, 141, 200].map((stamp) => lifetime.hasEnded(stamp, false));
   expect(ended).toEqual([false, false, true, true, false, false]);
+});
+
+it('expires a command, although an older one seems younger because the clock was ahead', () => {
+  const startMs = Date.UTC(2026, 0, 1);
+  let minute = 0;
+  const system = Object.assign(new TestClock(), {
+    now: () => startMs + (minute >= 3 && minute < 10 ? minute + 30 : minute) * MINUTE_MS,
+    monotonic: () => minute * MINUTE_MS,
+  });
+  const clock = new GuardedClock(system, { timeMs: startMs, corrections: [] });
+  const arrivals = new ArrivalClock(clock);
+  const stamps: number[] = [];
+  for (; minute < 85; minute++) stamps.push(arrivals.next());
+  const hub = { commandCutoffs: { current: {} }, clock, arrivals };
+  const lifetime = new Lifetime(hub as never, { commandLifetimeMs: 0, keptLifetimeMs: 60 * MINUTE_MS });
+  const ended = [5, 15, 30].map((index) => lifetime.hasEnded(stamps[index]!, false));
+  expect(ended).toEqual([false, true, false]);
 });
 
 it('gives each command the same answer, whichever were asked about before', () => {

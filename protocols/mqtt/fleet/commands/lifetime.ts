@@ -20,8 +20,6 @@ export class Lifetime {
   readonly #cutoffs: Cutoffs;
   readonly #atMs: number;
   readonly #atMonotonicMs: number;
-  /** By `isQueued`: a stamp whose lifetime has not ended, so that no later one's has. */
-  readonly #aliveFrom = [UNLIMITED, UNLIMITED];
 
   constructor(hub: Hub, { commandLifetimeMs, keptLifetimeMs }: LifetimeSettings) {
     this.#hub = hub;
@@ -44,10 +42,8 @@ export class Lifetime {
   }
 
   hasEnded(stamp: number, isQueued: boolean): boolean {
-    if (stamp >= this.#aliveFrom[+isQueued]!) return false;
-    if (this.isFinal(stamp, isQueued) || this.ageMs(stamp) >= this.#settingMs(stamp, isQueued)) return true;
-    if (stamp > (this.#cutoffs.upgrade?.stamp ?? 0)) this.#aliveFrom[+isQueued] = stamp;
-    return false;
+    const settingMs = this.#settingMs(stamp, isQueued);
+    return this.isFinal(stamp, isQueued) || (settingMs < UNLIMITED && this.ageMs(stamp) >= settingMs);
   }
 
   /** Whether a cutoff has passed the command, so that no later setting or clock revives it. */
@@ -63,7 +59,7 @@ export class Lifetime {
     return { kind: this.isDefault(stamp, false) ? 'default' : 'kept', lifetimeMs: keptMs };
   }
 
-  /** Negative for a later command. */
+  /** Negative for a later command. One that arrived while the clock was ahead can seem younger than its successors. */
   ageMs(stamp: number): number {
     if (stamp === 0) return -1;
     const { clock, arrivals } = this.#hub;
