@@ -1,7 +1,7 @@
 // The MQTT topics of the devices of `polylog devices add`, from the templates of `[device_topics]`.
 import type { DeviceRole, DeviceTemplates, HubSettings } from '../port/index.ts';
-import { covers, intersects, type Pattern } from './pattern.ts';
-import { filterPattern } from './reach.ts';
+import { intersects, type Pattern } from './pattern.ts';
+import { coversFilter, filterPattern } from './reach.ts';
 import { isTopicName, matchesFilter, matchesLevels } from './topic-filter.ts';
 
 export const NAME_LEVEL = '{user}';
@@ -78,7 +78,7 @@ export class DeviceTopics {
   /** Whether `ignored_denials` covers a topic or filter that the device was denied. */
   ignoresDenial(name: string, filter: string): boolean {
     const { ignoredDenials = [] } = this.templates;
-    return ignoredDenials.some((each) => covers(filterPattern(fillName(each, name)), filterPattern(filter)));
+    return ignoredDenials.some((each) => coversFilter(fillName(each, name), filter));
   }
 
   /** The filters that the topic of a command to the target must match. */

@@ -40,11 +40,16 @@ export function parsePattern(filter: string): Pattern | string {
   }
   const hasMultiLevelWildcard = texts.at(-1) === '#';
   if (hasMultiLevelWildcard) levels.pop();
-  const filterLevels = levels.map((level) => (level.kind === 'any' ? '+' : level.text));
-  if (!isTopicFilter([...filterLevels, ...(hasMultiLevelWildcard ? ['#'] : [])].join('/'))) {
-    return '+ and # must each occupy a whole level, and # must be last';
-  }
-  return { levels, hasMultiLevelWildcard, names };
+  const pattern = { levels, hasMultiLevelWildcard, names };
+  return isTopicFilter(filterOf(pattern))
+    ? pattern
+    : '+ and # must each occupy a whole level, and # must be last';
+}
+
+/** The topic filter that matches the same topics. */
+export function filterOf({ levels, hasMultiLevelWildcard }: Pattern): string {
+  const texts = levels.map((level) => (level.kind === 'any' ? '+' : level.text));
+  return (hasMultiLevelWildcard ? [...texts, '#'] : texts).join('/');
 }
 
 /** Whether the pattern matches topics that start with `$`, which a leading wildcard does not [MQTT-4.7.2-1]. */

@@ -132,4 +132,9 @@ export function filterPattern(filter: string): Pattern {
   return { levels, hasMultiLevelWildcard, names: NO_NAMES };
 }
 
+/** Whether every topic that `inner` matches is one that `outer` matches. */
+export function coversFilter(outer: string, inner: string): boolean {
+  return covers(filterPattern(outer), filterPattern(inner));
+}
+
 const NO_NAMES: ReadonlySet<string> = new Set();

@@ -2,8 +2,7 @@
 
 import { DEVICE_LEVEL } from '../../../protocols/access/customers.ts';
 import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
-import { covers } from '../../../protocols/mapping/pattern.ts';
-import { filterPattern } from '../../../protocols/mapping/reach.ts';
+import { coversFilter } from '../../../protocols/mapping/reach.ts';
 import { matchesLevels } from '../../../protocols/mapping/topic-filter.ts';
 import type { Hub } from '../../../protocols/port/index.ts';
 import { widestLevels } from '../../security/rules/filter-index.ts';
@@ -41,7 +40,7 @@ export function historyFilters(
     const own = topics.ownFilters(name);
     const others = templates
       .map((template) => widestLevels(template.replace(DEVICE_LEVEL, () => name)).join('/'))
-      .filter((filter) => !own.some((each) => covers(filterPattern(each), filterPattern(filter))));
+      .filter((filter) => !own.some((each) => coversFilter(each, filter)));
     return scope === 'all' ? [...own, ...others] : others;
   });
 }

@@ -1,6 +1,6 @@
 // Intersects a subscription's filter with the `mqtt` rules that allow reading.
 
-import { covers, intersection, intersects, type Pattern } from '../../../protocols/mapping/pattern.ts';
+import { covers, filterOf, intersection, intersects } from '../../../protocols/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mapping/reach.ts';
 import type { ReadableParts } from '../../../protocols/port/index.ts';
 import { hasDeviceLevel } from '../../config/definitions/access-rule.ts';
@@ -45,9 +45,4 @@ export function findReadableParts(
   const filters = [...parts];
   isExact &&= !filters.some(hasDenials);
   return isExact && isByDevice ? { filters, isExact: false, isByDevice: true } : { filters, isExact };
-}
-
-function filterOf({ levels, hasMultiLevelWildcard }: Pattern): string {
-  const texts = levels.map((level) => (level.kind === 'literal' ? level.text : '+'));
-  return (hasMultiLevelWildcard ? [...texts, '#'] : texts).join('/');
 }

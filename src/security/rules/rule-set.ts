@@ -3,8 +3,7 @@
 import { isIP } from 'node:net';
 import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
 import { kafkaTopicsOf, mayStore } from '../../../protocols/mapping/overlap.ts';
-import { covers } from '../../../protocols/mapping/pattern.ts';
-import { filterPattern } from '../../../protocols/mapping/reach.ts';
+import { coversFilter, filterPattern } from '../../../protocols/mapping/reach.ts';
 import type { CompiledRule } from '../../../protocols/mapping/rule.ts';
 import { type AddressList, addressList } from '../../../protocols/net/address-list.ts';
 import type {
@@ -188,7 +187,7 @@ export class RuleSet {
         query,
         rule,
         name,
-        (own, allow) => !hasDeviceLevel(allow) && covers(filterPattern(own), filterPattern(name)),
+        (own, allow) => !hasDeviceLevel(allow) && coversFilter(own, name),
       );
     };
   }

@@ -2,7 +2,7 @@
 
 import { isDeleted } from '../../../access/principals.ts';
 import { deviceTopicsOf } from '../../../mapping/device-topics.ts';
-import { covers, intersection, type Pattern } from '../../../mapping/pattern.ts';
+import { filterOf, intersection } from '../../../mapping/pattern.ts';
 import { filterPattern } from '../../../mapping/reach.ts';
 import { matchesFilter } from '../../../mapping/topic-filter.ts';
 import type { Hub, Principal } from '../../../port/index.ts';
@@ -69,10 +69,6 @@ export function storedCommandTopics(
   return wasRemoved || keepsCommands(hub, options, clientId, owner) ? allCommandTopics(hub) : undefined;
 }
 
-export function coversFilter(outer: string, inner: string): boolean {
-  return covers(filterPattern(outer), filterPattern(inner));
-}
-
 /** A subscription that makes commands wait, and never causes a delivery by itself. */
 export function preparedSubscription(
   filter: string,
@@ -87,11 +83,6 @@ export function preparedSubscription(
     starts,
     isPrepared: true,
   };
-}
-
-function filterOf({ levels, hasMultiLevelWildcard }: Pattern): string {
-  const texts = levels.map((level) => (level.kind === 'any' ? '+' : level.text));
-  return (hasMultiLevelWildcard ? [...texts, '#'] : texts).join('/');
 }
 
 export function matchesAny(filters: readonly string[], topic: string): boolean {

@@ -1,6 +1,7 @@
 // The commands of a connected device. Prepared subscriptions find them, but the device receives only what its own
 // filters match. README.md has the rules.
 
+import { coversFilter } from '../../../mapping/reach.ts';
 import { matchesFilter } from '../../../mapping/topic-filter.ts';
 import type { Timer } from '../../../port/index.ts';
 import type { DecodedRecord } from '../../delivery/backlog/decoded-record.ts';
@@ -22,7 +23,6 @@ import {
   allCommandTopics,
   baseFilters,
   CommandTopics,
-  coversFilter,
   matchesAny,
   preparedSubscription,
   QUEUE_FILTERS_MAX,

@@ -1,5 +1,6 @@
 // Keeps an added device's commands when its session ends, on the node that coordinates its client ID.
 import { Semaphore } from '../../../../storage/base/semaphore.ts';
+import { coversFilter } from '../../../mapping/reach.ts';
 import { matchesFilter } from '../../../mapping/topic-filter.ts';
 import type { Principal } from '../../../port/index.ts';
 import { PASSES_MAX } from '../../delivery/backlog/queue-reader.ts';
@@ -25,7 +26,6 @@ import { isBefore } from './claims.ts';
 import {
   allCommandTopics,
   baseFilters,
-  coversFilter,
   keepsCommands,
   preparedSubscription,
   QUEUE_FILTERS_MAX,

@@ -1,6 +1,7 @@
 // SUBSCRIBE (section 3.8). Unless it requests a replay, a subscription receives exactly the records that become
 // readable after this packet is handled.
 
+import { deviceTopicsOf } from '../../../mapping/device-topics.ts';
 import { mappingOf } from '../../../mapping/hub-mapping.ts';
 import type { Scope } from '../../../mapping/scopes.ts';
 import {
@@ -25,7 +26,6 @@ import { mayHaveMatch } from '../../delivery/retained/scan-choice.ts';
 import type { JoinRefusal } from '../../delivery/share/shares.ts';
 import type { QueueRefusal } from '../../delivery/work-queues/queue-subscriptions.ts';
 import { busyError, closeDelayMs, protocolError } from '../../errors.ts';
-import { allCommandTopics } from '../../fleet/commands/command-filters.ts';
 import type { MqttOptions } from '../../options.ts';
 import { isFailure, REASON, REASON_BY_ERROR, SUBACK_FAILURE_3 } from '../../reason-codes.ts';
 import type { ReplayStart } from '../../replay.ts';
@@ -110,11 +110,11 @@ export const subscribeHandler: PacketHandler = {
 
 function asksForCommands(client: ConnectedClient, { requests }: ReplayablePacket): boolean {
   const { hub, options } = client.context;
-  const commands = allCommandTopics(hub);
+  const topics = deviceTopicsOf(hub.settings);
   return requests.some(
     (request) =>
       !exceedsLimits(request.filter, options) &&
-      commands.partsOf(request.filter).length > 0 &&
+      topics.mayMatchCommands(request.filter) &&
       maySubscribe(client, request),
   );
 }
