@@ -14,7 +14,6 @@ import type { RetainedMessages } from './delivery/retained/retained-messages.ts'
 import type { Shares } from './delivery/share/shares.ts';
 import type { QueueSubscriptions } from './delivery/work-queues/queue-subscriptions.ts';
 import type { Forecasts } from './fleet/commands/forecast.ts';
-import type { RecentDevices } from './fleet/commands/recent-devices.ts';
 import type { Devices } from './fleet/devices/devices.ts';
 import type { DeviceDirectory } from './fleet/devices/directory.ts';
 import type { HookClient, Hooks } from './hooks.ts';
@@ -38,6 +37,7 @@ import type { SubscriptionTree } from './sessions/subscriptions/subscription-tre
 import type { Arrival, Arrivals } from './wire/limits/arrivals.ts';
 import type { BufferBudgets, ConnectionBuffers } from './wire/limits/connection-buffers.ts';
 import type { LoginRuleLimits } from './wire/limits/login-rule-limits.ts';
+import type { RecentClients } from './wire/limits/recent-clients.ts';
 import type { RefusalPacer } from './wire/limits/refusal-pacer.ts';
 import type { WillLimits } from './wire/limits/will-limits.ts';
 import type { Output } from './wire/output/output.ts';
@@ -57,8 +57,8 @@ export interface Context {
   readonly deviceClocks: DeviceClocks;
   readonly inputLosses: InputLosses;
   readonly slowPackets: SlowPackets;
-  readonly oversized: RecentDevices;
-  readonly expiredByDefault: RecentDevices;
+  readonly oversized: RecentClients<number>;
+  readonly expiredByDefault: RecentClients;
   readonly forecasts: Forecasts;
   readonly outcomes: Outcomes;
   readonly addresses: AddressWatch;

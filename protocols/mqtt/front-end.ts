@@ -39,7 +39,6 @@ import { QueueSubscriptions } from './delivery/work-queues/queue-subscriptions.t
 import { AddedDevices } from './fleet/added/added-devices.ts';
 import { storedCommandTopics } from './fleet/commands/command-filters.ts';
 import { Forecasts } from './fleet/commands/forecast.ts';
-import { RecentDevices } from './fleet/commands/recent-devices.ts';
 import { StoredQueues } from './fleet/commands/stored-queues.ts';
 import { Devices } from './fleet/devices/devices.ts';
 import type { DeviceDirectory } from './fleet/devices/directory.ts';
@@ -80,6 +79,7 @@ import { Arrivals } from './wire/limits/arrivals.ts';
 import { InputBudget } from './wire/limits/input-budget.ts';
 import { LoginRuleLimits } from './wire/limits/login-rule-limits.ts';
 import { OutputBudget } from './wire/limits/output-budget.ts';
+import { RecentClients } from './wire/limits/recent-clients.ts';
 import { RefusalPacer } from './wire/limits/refusal-pacer.ts';
 import { WillLimits } from './wire/limits/will-limits.ts';
 
@@ -400,8 +400,8 @@ class ListeningFrontEnd implements MqttFrontEnd {
       devices,
       settings: options,
     });
-    const oversized = new RecentDevices(hub.clock);
-    const expiredByDefault = new RecentDevices(hub.clock);
+    const oversized = new RecentClients<number>(hub.clock);
+    const expiredByDefault = new RecentClients(hub.clock);
     let shared: Shares | undefined;
     const sessions = await openSessions(willContext, {
       onEnded: (clientId) => {

@@ -9,12 +9,12 @@ import type { LogPosition } from '../../sessions/state-records/log-positions.ts'
 import type { StampedPosition } from '../../sessions/state-records/stamped-position.ts';
 import type { Delivery } from '../../sessions/subscriptions/deliveries.ts';
 import type { Origin } from '../../sessions/subscriptions/log-source.ts';
+import type { RecentClients } from '../../wire/limits/recent-clients.ts';
 import { packetLength } from '../../wire/packets/publish-writer.ts';
 import { type Claim, claimOf, isBefore, readableEndsOf } from './claims.ts';
 import type { Lifetime } from './lifetime.ts';
 import { LookAhead, type LookAheadHost, type LookAheadOwner } from './look-ahead.ts';
 import { OwedTopics } from './owed-topics.ts';
-import type { RecentDevices } from './recent-devices.ts';
 import { RepeatableCommands } from './repeatable-commands.ts';
 import { commandOf, RetainedCommands } from './retained-commands.ts';
 import { type Fate, fateOf } from './rules.ts';
@@ -25,8 +25,9 @@ const SMALL_PACKET_BYTES_MAX = 256;
 const NO_PACKET = Buffer.alloc(0);
 
 export interface SenderHost extends LookAheadHost {
-  readonly oversized: RecentDevices;
-  readonly expiredByDefault: RecentDevices;
+  /** With the size of the payload. */
+  readonly oversized: RecentClients<number>;
+  readonly expiredByDefault: RecentClients;
 }
 
 export interface SenderOwner extends Pick<LookAheadOwner, 'commands' | 'kept' | 'held'> {
@@ -157,7 +158,7 @@ export class CommandSender {
       state,
     );
     if (fate === 'expired' && command.expiry === 'none' && lifetime!.isDefault(stamp, isQueued))
-      this.#host.expiredByDefault.add(this.#session.clientId, payloadBytesOf(record));
+      this.#host.expiredByDefault.add(this.#session.clientId);
     return fate;
   }
 

@@ -5,7 +5,7 @@ import type { Owner } from '../../../access/owners.ts';
 import { SOCKET_MEMORY } from '../../../net/socket-memory.ts';
 import type { Clock, Timer } from '../../../port/index.ts';
 import { RECIPIENT_BYTES } from '../../copy-bytes.ts';
-import { StalledClients } from './stalled-clients.ts';
+import { RecentClients } from './recent-clients.ts';
 
 /** Every client may hold this much, so that small messages flow whatever the others do. */
 export const FREE_OUTPUT_BYTES = 4096;
@@ -20,6 +20,7 @@ const BACKLOG_SHARE = 0.75;
  * up to about 100 kB, which take 50 s at 2 kB a second.
  */
 export const STALLED_OUTPUT_MS = 60_000;
+const STALL_REPORTED_MS = 15 * 60_000;
 /** Less output, such as responses to pings, is no progress. */
 const PROGRESS_BYTES_MIN = 1024;
 /**
@@ -60,7 +61,8 @@ interface Charge {
 }
 
 export class OutputBudget {
-  readonly stalled: StalledClients;
+  /** The clients that were disconnected because they read none of their output. */
+  readonly stalled: RecentClients;
   readonly #clock: Clock;
   readonly #share: FairShare;
   readonly #charges = new Map<OutputHolder, Charge>();
@@ -70,7 +72,7 @@ export class OutputBudget {
   #sampledAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock, bytesMax: number) {
-    this.stalled = new StalledClients(clock);
+    this.stalled = new RecentClients(clock, STALL_REPORTED_MS);
     this.#clock = clock;
     this.#share = new FairShare(bytesMax);
   }

@@ -1,12 +1,9 @@
 // A device's backlog against its quota and against a slow disk. At one message a second, its bucket holds 600.
 import { describe, expect, it } from 'vitest';
 import { FINAL_INPUT_MS_MAX } from '../../../../../protocols/mqtt/server/input/final-input.ts';
-import {
-  CLIENTS_MAX,
-  InputLosses,
-  REPORTED_MS,
-} from '../../../../../protocols/mqtt/server/input/input-losses.ts';
+import { InputLosses } from '../../../../../protocols/mqtt/server/input/input-losses.ts';
 import { InputBudget } from '../../../../../protocols/mqtt/wire/limits/input-budget.ts';
+import { CLIENTS_MAX, REPORTED_MS } from '../../../../../protocols/mqtt/wire/limits/recent-clients.ts';
 import { nextTurn } from '../../../../../storage/base/event-loop.ts';
 import { TestClock } from '../../../../helpers/clocks.ts';
 import { publish, publishPacket, subscribe } from '../../../../helpers/mqtt-operations.ts';
