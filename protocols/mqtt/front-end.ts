@@ -410,10 +410,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       },
       onProgress: () => this.#onStopProgress?.(),
       ended,
-      commands: new StoredQueues(
-        { hub, dispatchers, outcomes, ended, retained, oversized, expiredByDefault },
-        options,
-      ),
+      commands: new StoredQueues({ hub, dispatchers, ended, retained, oversized, expiredByDefault }, options),
       forgetRetained: (clientId) => void retained.pending.take(clientId),
       hub,
       clients,

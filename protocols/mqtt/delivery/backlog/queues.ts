@@ -1,6 +1,7 @@
 // Lists, counts and limits the queues of connected and stored sessions, without moving their cursors.
 
 import { Semaphore } from '../../../../storage/base/semaphore.ts';
+import { recordCutoffMs } from '../../../../storage/base/wall-time.ts';
 import { BRIDGE_CLIENT_ID_PREFIX, isLocalBridge } from '../../../mapping/bridge-names.ts';
 import { mappingOf } from '../../../mapping/hub-mapping.ts';
 import type { CandidateSelection, Partition, Principal } from '../../../port/index.ts';
@@ -16,6 +17,7 @@ import type {
 } from '../../sessions/state-records/subscription-record.ts';
 import type { LogSource, Remainder, StartedSubscription } from '../../sessions/subscriptions/log-source.ts';
 import type { QoS } from '../../wire/packets/publish.ts';
+import { arrivalMs } from '../../wire/records/arrival-time.ts';
 import type { MessageView } from '../../wire/records/message-view.ts';
 import type { DecodedRecord } from './decoded-record.ts';
 import { readableEndOf, readCommitted } from './log-reads.ts';
@@ -103,6 +105,13 @@ export class Queues {
 
   limitsOf({ principal, lag }: Session): QueueLimits {
     return isLocalBridge(principal) || lag?.isHandedOver ? NO_LIMITS : this.#options.settings;
+  }
+
+  /** Whether a record behind the session's cursors has outlived `mqtt.queue_age_max`. */
+  isTooOld(session: Session, record: DecodedRecord): boolean {
+    const { hub } = this.#options;
+    const { queueAgeMaxMs } = this.limitsOf(session);
+    return queueAgeMaxMs > 0 && arrivalMs(hub, record) < recordCutoffMs(hub.clock, queueAgeMaxMs);
   }
 
   /** Excludes the partitions that are being replayed, and those outside the scope. */

@@ -358,7 +358,9 @@ export class CatchUp implements Lag, QueueConsumer, RunGate {
     }
     if (this.#isSuspended() || this.#state === 'sending') return;
     this.#enter('blocked');
-    if (this.#session.retained?.blocksStream || this.#session.commands?.isIdle) return;
+    const { retained, commands, remainders } = this.#session;
+    // A device's queue need not be read while nothing in it can be sent.
+    if (retained?.blocksStream || (commands?.awaitsSubscription && remainders.length === 0)) return;
     this.#enter('sending');
     this.#passLoop ??= this.#runPasses();
   }

@@ -10,8 +10,6 @@ import type {
 import type { EndReason } from './ended-sessions.ts';
 
 export interface DeviceQueues {
-  /** Whether the commands outlast a session of this user. */
-  keeps(clientId: string, user: Principal | undefined): boolean;
   /** Returns undefined if MQTT's own rules are all that the restored session needs. */
   attach(session: Session, stored: StoredRecords): Session['commands'];
   /**

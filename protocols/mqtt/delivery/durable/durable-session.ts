@@ -437,7 +437,7 @@ export class DurableSession implements SessionPersistence {
       const position = this.#positions.get(packetId);
       if (position !== undefined) inFlight.push({ packetId, awaited, ...position });
     }
-    const waiting = this.#session.commands?.heldCommands() ?? [];
+    const waiting = this.#session.commands?.held.toStored() ?? [];
     const held = this.#isQueueOnly ? [...unacknowledgedCommands(inFlight), ...waiting] : waiting;
     const notes = this.#session.commands?.notes();
     this.#hasHeldRecord ||= !isEmptyHeldRecord({ held, notes });

@@ -4,7 +4,6 @@
 import { backOffMs } from '../../../../storage/base/retry-timer.ts';
 import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
 import { delay } from '../../../../storage/base/timeout.ts';
-import { recordCutoffMs } from '../../../../storage/base/wall-time.ts';
 import type { Hub, Partition, ReadResult } from '../../../port/index.ts';
 import { isStateClosed } from '../../errors.ts';
 import type { Session } from '../../sessions/live/session.ts';
@@ -13,7 +12,6 @@ import type { LogPosition } from '../../sessions/state-records/log-positions.ts'
 import type { Delivery } from '../../sessions/subscriptions/deliveries.ts';
 import { scanSubscriptions } from '../../sessions/subscriptions/deliveries.ts';
 import type { LogSource } from '../../sessions/subscriptions/log-source.ts';
-import { arrivalMs } from '../../wire/records/arrival-time.ts';
 import type { MessageView } from '../../wire/records/message-view.ts';
 import type { Queues } from '../backlog/queues.ts';
 import type { RecordReader } from '../backlog/record-reader.ts';
@@ -122,8 +120,7 @@ async function resendPublish(
         const match = reader.matchName(source, reader.queuedName(source));
         const message = reader.readForResend(match, session.version === 5);
         // A retained message is the topic's current state, whatever its age.
-        const ageMaxMs = entry.retain ? 0 : queues.limitsOf(session).queueAgeMaxMs;
-        const isTooOld = ageMaxMs > 0 && arrivalMs(hub, reader) < recordCutoffMs(hub.clock, ageMaxMs);
+        const isTooOld = !entry.retain && queues.isTooOld(session, reader);
         return resend(hub, session, entry, message, source.partition.topic, isTooOld, reader);
       }
     } finally {

@@ -11,6 +11,7 @@ import {
 import type { RetainedMessages } from '../../delivery/retained/retained-messages.ts';
 import type { CommandScope } from '../../sessions/live/command-listener.ts';
 import type { LogPosition } from '../../sessions/state-records/log-positions.ts';
+import { byPosition } from '../../sessions/state-records/stamped-position.ts';
 import { preparedSubscription } from './command-filters.ts';
 import { currentCommandOf, type RetainedHost, refreshRetained } from './retained-commands.ts';
 import { type Command, extendEnd, type TopicEnd } from './rules.ts';
@@ -89,9 +90,7 @@ export class Backlog {
       isStopped = !visitor(command, this.add(command), isPassed);
       return !isStopped;
     };
-    const passed = source.passed.toSorted(
-      (left, right) => left.partition - right.partition || left.offset - right.offset,
-    );
+    const passed = source.passed.toSorted(byPosition);
     const hasPassed = await queues.visitPositions(passed, (item) => note(item, true));
     const isRead = !isStopped && (await queues.visit(queue, (item) => note(item, false), selectSendable));
     if (isStopped) return false;

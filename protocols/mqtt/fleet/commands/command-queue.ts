@@ -10,9 +10,9 @@ import { deliveredQos } from '../../delivery/backlog/rule.ts';
 import type { CommandListener } from '../../sessions/live/command-listener.ts';
 import { CommandPause } from '../../sessions/live/command-pause.ts';
 import type { Session, SessionSubscription } from '../../sessions/live/session.ts';
+import { isReplayed } from '../../sessions/outcomes/outcomes.ts';
 import type { StoredRecords } from '../../sessions/persistence/session-store.ts';
-import type { HeldCommand, QueueNotes } from '../../sessions/state-records/held-record.ts';
-import { topicPartitionKey } from '../../sessions/state-records/log-positions.ts';
+import type { QueueNotes } from '../../sessions/state-records/held-record.ts';
 import { toLogPosition } from '../../sessions/state-records/position-snapshot.ts';
 import type { StoredSubscription } from '../../sessions/state-records/subscription-record.ts';
 import { type Delivery, scanSubscriptions } from '../../sessions/subscriptions/deliveries.ts';
@@ -50,6 +50,8 @@ export class CommandQueue implements CommandListener<Session> {
   readonly isFirstConnection: boolean;
   readonly pause = new CommandPause();
   readonly sender: CommandSender;
+  readonly held: HeldCommands;
+  hasNewSubscriptions = false;
   readonly #session: Session;
   readonly #host: HeldHost;
   readonly #isKept: boolean;
@@ -59,7 +61,6 @@ export class CommandQueue implements CommandListener<Session> {
   /** The commands that wait at any QoS, and those to which any rule applies. */
   readonly #topics: CommandTopics;
   readonly #commands: CommandTopics;
-  readonly #held: HeldCommands;
   /** See `QueueNotes.declinedFilters`. */
   #declined: readonly string[];
   /** The declined filters that have filled the held commands. Their unmatched commands are dropped until the next SUBSCRIBE. */
@@ -75,7 +76,6 @@ export class CommandQueue implements CommandListener<Session> {
   #subscribedAtMs = 0;
   /** Set by UNSUBSCRIBE and DISCONNECT, which no device sends between the SUBSCRIBEs of its start. */
   #hasMovedOn = false;
-  #hasNewSubscriptions = false;
   #fullTimer: Timer | undefined;
   /** Consecutive commands often share a topic. A change of subscriptions replaces `matched` or `#unclaimed`. */
   #last:
@@ -103,11 +103,11 @@ export class CommandQueue implements CommandListener<Session> {
     this.sender = new CommandSender(session, notes, host, {
       commands: this.#commands,
       kept: isKept || prepared.length > 0 ? this.#topics : undefined,
-      held: () => this.#held.toStored(),
+      held: () => this.held.toStored(),
       isOwn: (filter) => session.subscriptions.has(filter) && !this.isUnclaimed(filter),
       lifetime: () => lifetime?.(),
     });
-    this.#held = new HeldCommands(session, stored.delivery.held ?? [], host, {
+    this.held = new HeldCommands(session, stored.delivery.held ?? [], host, {
       pause: this.pause,
       deliveryOf: (topic) => this.#ownDelivery(topic),
       sender: this.sender,
@@ -122,29 +122,21 @@ export class CommandQueue implements CommandListener<Session> {
     return this.#phase === 'new';
   }
 
-  get isIdle(): boolean {
-    return this.awaitsSubscription && this.#session.remainders.length === 0;
-  }
-
   get isSending(): boolean {
-    return this.#held.blocksStream || this.sender.pending !== undefined;
+    return this.held.blocksStream || this.sender.pending !== undefined;
   }
 
   get hasOldBacklog(): boolean {
     const { cursors } = this.#host.queues.ofSession(this.#session);
     const isOld = ({ source, offset, offlineEnd }: QueueCursor) =>
       offset < offlineEnd || this.sender.precedesClaim(toLogPosition(source, offset));
-    return cursors.some(isOld) || this.#held.hasOldDue;
+    return cursors.some(isOld) || this.held.hasOldDue;
   }
 
   prepare(): Promise<void> | undefined {
     const { lookAhead } = this.sender;
     lookAhead.begin();
     return this.#session.inFlight.size > 0 ? lookAhead.read() : undefined;
-  }
-
-  start(): void {
-    this.#held.start();
   }
 
   includes(message: Pick<MessageView, 'topicName'>): boolean {
@@ -159,12 +151,8 @@ export class CommandQueue implements CommandListener<Session> {
     return this.#unclaimed.includes(filter);
   }
 
-  heldCommands(): HeldCommand[] {
-    return this.#held.toStored();
-  }
-
   notes(): QueueNotes | undefined {
-    const hasPassed = this.#held.count + this.#session.inFlight.size > 0;
+    const hasPassed = this.held.count + this.#session.inFlight.size > 0;
     const declinedFilters = this.#declined.filter((filter) => this.#filters.has(filter));
     const notes = {
       ...this.sender.toStored(hasPassed, this.#phase === 'finished'),
@@ -175,7 +163,7 @@ export class CommandQueue implements CommandListener<Session> {
 
   keepsOffline(origin: Origin): boolean {
     const record = origin as DecodedRecord;
-    return this.includes(record.message) && !this.#isReplay(record);
+    return this.includes(record.message) && !isReplayed(this.#session, record);
   }
 
   toStored(subscription: StoredSubscription): StoredSubscription {
@@ -191,8 +179,8 @@ export class CommandQueue implements CommandListener<Session> {
     const own = this.#ownPartOf(matched, message.topicName);
     if (this.#isEcho(record)) {
       if (own === undefined || this.sender.hasWaited(record, record.wasOffline)) return true;
-    } else if (own === undefined) return this.#isReplay(record) || this.#passOver(record);
-    else if (this.#commands.includes(message) && !this.#isReplay(record))
+    } else if (own === undefined) return isReplayed(this.#session, record) || this.#passOver(record);
+    else if (this.#commands.includes(message) && !isReplayed(this.#session, record))
       return this.#offerCommand(record, own);
     return !this.isSending && record.send(this.#session, own, record);
   }
@@ -209,7 +197,7 @@ export class CommandQueue implements CommandListener<Session> {
     if (!isHeld && this.isSending) return false;
     const fate = sender.decide(record, delivery, wasOffline, !isHeld);
     if (fate !== 'send') return fate !== 'wait' && record.drop(session, fate);
-    return isHeld ? this.#held.add(record, true) : sender.send(record, delivery, record, 0);
+    return isHeld ? this.held.add(record, true) : sender.send(record, delivery, record, 0);
   }
 
   allowsRuns(topicName: string, hasQos: boolean): boolean {
@@ -224,20 +212,14 @@ export class CommandQueue implements CommandListener<Session> {
     if (this.isTransient) this.#learn(granted);
     else for (const filter of granted) this.#filters.delete(filter);
     this.#hasMovedOn = false;
-    this.#hasNewSubscriptions = true;
+    this.hasNewSubscriptions = true;
     this.#beginSubscribing();
     this.#overflowed = NO_FILTERS;
-    const wanted = this.#filtersOf(this.#held.onSubscribed(granted), this.#declined);
+    const wanted = this.#filtersOf(this.held.onSubscribed(granted), this.#declined);
     if (wanted.length > 0) this.#declined = this.#declined.filter((filter) => !wanted.includes(filter));
-    const hasWaiting = this.#held.count > 0 || !this.#host.dispatchers.currentPoint(this.#session).isPassed();
+    const hasWaiting = this.held.count > 0 || !this.#host.dispatchers.currentPoint(this.#session).isPassed();
     this.sender.onSubscribed(hasWaiting ? added : []);
     this.#session.lag?.resume();
-  }
-
-  takeNewSubscriptions(): boolean {
-    const hasNew = this.#hasNewSubscriptions;
-    this.#hasNewSubscriptions = false;
-    return hasNew;
   }
 
   release(filter: string): boolean | undefined {
@@ -263,12 +245,12 @@ export class CommandQueue implements CommandListener<Session> {
 
   onDisconnect(): void {
     this.#hasMovedOn = true;
-    this.#held.stop();
+    this.held.stop();
   }
 
   end(): void {
     this.#fullTimer?.cancel();
-    this.#held.stop();
+    this.held.stop();
     this.sender.lookAhead.clear();
     this.pause.end();
     if (this.#phase === 'new' || this.#isStandIn) return;
@@ -284,15 +266,9 @@ export class CommandQueue implements CommandListener<Session> {
     return this.#filters.size > 0 && [...this.#filters.values()].every((count) => count >= connections);
   }
 
-  #isReplay({ isReplay, source, offset }: DecodedRecord): boolean {
-    return isReplay || offset < (this.#session.replayEnds?.get(topicPartitionKey(source))?.offset ?? 0);
-  }
-
   /** Whether the device has itself published this message, as a Tasmota wall switch does. It never waits as a command. */
   #isEcho(record: DecodedRecord): boolean {
-    const { message } = record;
-    if (!this.#isKept || !message.isFrom(this.#session.clientIdBytes)) return false;
-    return this.includes(message) && !this.#isReplay(record);
+    return this.#isKept && record.message.isFrom(this.#session.clientIdBytes) && this.keepsOffline(record);
   }
 
   #ownPartOf(matched: Delivery<Session>, topic: string): Delivery<Session> | undefined {
@@ -314,16 +290,16 @@ export class CommandQueue implements CommandListener<Session> {
     if (this.#phase === 'new') return false;
     const fate = this.sender.decide(record, undefined, record.wasOffline, false);
     if (fate !== 'send') return fate !== 'wait' && record.drop(this.#session, fate);
-    const topics = new Set([record.message.topicName]);
+    const topics = [record.message.topicName];
     if (this.#phase !== 'subscribing' || this.#filtersOf(topics, this.#overflowed).length > 0)
       return record.drop(this.#session, 'unsubscribed');
-    if (this.#held.add(record, false)) return true;
+    if (this.held.add(record, false)) return true;
     if (this.isSending) return false;
     // Dropping the held ones too keeps a later SUBSCRIBE from ending on an old command.
     const [declined] = this.#filtersOf(topics, this.#declined);
     if (declined !== undefined) {
       this.#overflowed = [...this.#overflowed, declined];
-      this.#held.dropUnmatched(0, declined);
+      this.held.dropUnmatched(0, declined);
       return record.drop(this.#session, 'unsubscribed');
     }
     // A device without a Keep Alive may never send another packet.
@@ -332,13 +308,13 @@ export class CommandQueue implements CommandListener<Session> {
   }
 
   #dropUnmatched(waitsMax: number): void {
-    const declined = this.#filtersOf(this.#held.dropUnmatched(waitsMax), this.#unclaimed);
+    const declined = this.#filtersOf(this.held.dropUnmatched(waitsMax), this.#unclaimed);
     if (declined.length > 0) this.#declined = [...new Set([...this.#declined, ...declined])];
   }
 
   /** The filters that match one of the topics. */
-  #filtersOf(topics: ReadonlySet<string>, filters: readonly string[]): string[] {
-    return filters.filter((filter) => [...topics].some((topic) => matchesFilter(filter, topic)));
+  #filtersOf(topics: readonly string[], filters: readonly string[]): string[] {
+    return filters.filter((filter) => topics.some((topic) => matchesFilter(filter, topic)));
   }
 
   #beginSubscribing(): void {
@@ -402,7 +378,7 @@ export class CommandQueue implements CommandListener<Session> {
     }
     if (waitsMax > 0) return;
     this.#phase = 'finished';
-    if (!this.#isKept && !this.isTransient && !this.#hasLifetime) session.commands = undefined;
+    if (!this.#isKept && !this.#hasLifetime) session.commands = undefined;
   }
 
   #isWanted(filter: string): boolean {
@@ -416,7 +392,7 @@ export class CommandQueue implements CommandListener<Session> {
   /** The device's own subscriptions start later than the prepared ones, and do not match the commands in between. */
   #hasBacklog(): boolean {
     const session = this.#session;
-    if (this.#held.count > 0 || session.lag?.queueCursors().length) return true;
+    if (this.held.count > 0 || session.lag?.queueCursors().length) return true;
     for (const { starts } of session.subscriptions.values())
       for (const [source, start] of starts) if (start > sessionCursor(session, source)) return true;
     return false;

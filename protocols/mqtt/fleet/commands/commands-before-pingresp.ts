@@ -34,7 +34,8 @@ export function answerAfterCommands(client: ConnectedClient): boolean {
     owedResponses.set(client, owedCount + 1);
     return true;
   }
-  const followsSubscribe = commands?.takeNewSubscriptions() === true;
+  const followsSubscribe = commands?.hasNewSubscriptions === true;
+  if (followsSubscribe) commands.hasNewSubscriptions = false;
   if (!resumedSessions.delete(session) && !followsSubscribe && !commands?.pause.isActive) return false;
   owedResponses.set(client, 1);
   commands?.pause.end();

@@ -4,7 +4,6 @@ import { assert } from '../../../../storage/base/assert.ts';
 import { backOffMs } from '../../../../storage/base/retry-timer.ts';
 import type { Semaphore } from '../../../../storage/base/semaphore.ts';
 import { delay } from '../../../../storage/base/timeout.ts';
-import { recordCutoffMs } from '../../../../storage/base/wall-time.ts';
 import { matchesFilter } from '../../../mapping/topic-filter.ts';
 import type { DecodedRecord } from '../../delivery/backlog/decoded-record.ts';
 import { deliveredQos } from '../../delivery/backlog/rule.ts';
@@ -13,11 +12,10 @@ import type { CommandPause } from '../../sessions/live/command-pause.ts';
 import type { Session } from '../../sessions/live/session.ts';
 import type { SessionPersistence } from '../../sessions/live/session-persistence.ts';
 import type { DropReason } from '../../sessions/outcomes/outcome.ts';
-import type { Outcomes } from '../../sessions/outcomes/outcomes.ts';
 import { HELD_MAX, type HeldCommand } from '../../sessions/state-records/held-record.ts';
+import { byPosition } from '../../sessions/state-records/stamped-position.ts';
 import type { Delivery } from '../../sessions/subscriptions/deliveries.ts';
 import { type Origin, positionOfOrigin } from '../../sessions/subscriptions/log-source.ts';
-import { arrivalMs } from '../../wire/records/arrival-time.ts';
 import type { CommandSender, SenderHost } from './command-sender.ts';
 
 /** Each session can hold this many. The others need room in the node's {@link SHARED_MAX}. */
@@ -32,7 +30,6 @@ const RETRY = { minMs: 10, maxMs: 1000 };
 const ORDERED_FAILURES_MAX = 9;
 
 export interface HeldHost extends SenderHost {
-  readonly outcomes: Outcomes;
   readonly ended: EndedSessions;
   /** Bounds the records that all devices have in memory. */
   readonly reads: Semaphore;
@@ -153,13 +150,13 @@ export class HeldCommands {
   }
 
   /** Returns the topics of the commands that become due. */
-  onSubscribed(filters: readonly string[]): Set<string> {
+  onSubscribed(filters: readonly string[]): string[] {
     const claimed = this.#unmatched.filter(({ topic }) =>
       filters.some((each) => matchesFilter(each, topic!)),
     );
     for (const entry of claimed) entry.isDue = true;
     this.#wake();
-    return topicsOf(claimed);
+    return claimed.map(({ topic }) => topic!);
   }
 
   get #unmatched(): Entry[] {
@@ -170,25 +167,26 @@ export class HeldCommands {
    * Counts a connection for each command of this filter that has no subscription, and drops those that have waited for
    * more than `waitsMax`. Returns their topics.
    */
-  dropUnmatched(waitsMax: number, filter?: string): Set<string> {
+  dropUnmatched(waitsMax: number, filter?: string): string[] {
     const unmatched = this.#unmatched.filter(({ topic }) => !filter || matchesFilter(filter, topic!));
     for (const entry of unmatched) entry.command = { ...entry.command, waits: entry.command.waits + 1 };
-    const dropped = new Set(unmatched.filter(({ command }) => command.waits > waitsMax));
-    if (dropped.size === 0) return new Set();
-    this.#entries = this.#entries.filter((entry) => !dropped.has(entry));
+    const dropped = unmatched.filter(({ command }) => command.waits > waitsMax);
+    if (dropped.length === 0) return [];
+    const gone = new Set(dropped);
+    this.#entries = this.#entries.filter((entry) => !gone.has(entry));
     this.#recount();
     const { queues, ended } = this.#host;
     const session = this.#session;
     const { receipts } = ended.dropUnsubscribed(session, {
       queue: queues.ofStored(session.clientId, { subscriptions: [], cursors: [] }),
       unacknowledged: [],
-      held: [...dropped].map(({ command }) => command),
+      held: dropped.map(({ command }) => command),
       replayEnds: undefined,
       isCurrent: true,
     });
     this.#durable.writeAfter(receipts);
     this.#durable.recordHeld();
-    return topicsOf([...dropped]);
+    return dropped.map(({ topic }) => topic!);
   }
 
   get #durable(): SessionPersistence {
@@ -230,13 +228,11 @@ export class HeldCommands {
     let isRead = await this.#load();
     if (!isRead && this.blocksStream) return false;
     await this.#awaitCapacity();
-    const batch = this.#nextBatch();
-    await this.#announce(batch);
-    for (const entry of batch) {
+    for (const entry of await this.#announceBatch()) {
       while (!this.#isStopped && this.#owner.pause.stops(entry.isAnnounced))
         await this.#owner.pause.whenEnded();
       await this.#awaitCapacity();
-      if (await this.#read(entry, (record) => this.#settle(entry, record))) {
+      if (await this.#read([entry], (_, record) => this.#settle(entry, record))) {
         // It was blocked, and the others must not overtake it.
         if (entry.isDue) break;
       } else {
@@ -250,25 +246,17 @@ export class HeldCommands {
   async #load(): Promise<boolean> {
     const unread = this.#entries.filter(({ topic }) => topic === undefined);
     if (unread.length === 0) return true;
-    const { queues, reads } = this.#host;
-    const describe = (entry: Entry, { message, stamp }: DecodedRecord): boolean => {
+    const describe = (entry: Entry, { message, stamp }: DecodedRecord): void => {
       entry.topic = message.topicName;
       entry.qos = message.qos;
       entry.stamp = stamp;
       entry.isDue =
         finalReasonOf(entry.command) !== undefined || this.#owner.deliveryOf(entry.topic) !== undefined;
-      return !this.#isStopped;
     };
-    // Neighbouring records share a read. Those that it does not find are then read one by one.
-    const positions = unread
-      .map((entry) => ({ ...entry.command, entry }))
-      .sort((left, right) => left.partition - right.partition || left.offset - right.offset);
-    const visit = () => queues.visitPositions(positions, ({ origin }, { entry }) => describe(entry, origin));
-    if (positions.length > 1 && this.#failureCount === 0) await reads.run(visit, this.#session.owner);
     let isRead = true;
-    for (const entry of unread)
-      if (entry.topic === undefined && !(await this.#read(entry, (record) => describe(entry, record))))
-        isRead = false;
+    // Neighbouring records share a read. After a failure, an unreadable one must not delay the others.
+    for (const group of this.#failureCount === 0 ? [unread] : unread.map((entry) => [entry]))
+      if (!(await this.#read(group, describe))) isRead = false;
     this.#entries.sort(
       (left, right) => left.stamp - right.stamp || left.command.offset - right.command.offset,
     );
@@ -276,39 +264,30 @@ export class HeldCommands {
   }
 
   /**
-   * A batch ends before a command at QoS 0 that follows a repeatable one on its topic. If both were announced together,
-   * a crash would repeat only the older one.
+   * Returns the next commands, once those at QoS 0 are stored as sent, so that no crash repeats them. The batch ends before
+   * one of those that follows a repeatable command on its topic, because a crash would repeat only the older one.
    */
-  #nextBatch(): Entry[] {
+  async #announceBatch(): Promise<Entry[]> {
     const batch: Entry[] = [];
     const repeatableTopics = new Set<string | undefined>();
+    let hasAnnounced = false;
     for (const entry of this.#entries) {
-      if (batch.length === BATCH_MAX) break;
+      if (batch.length === BATCH_MAX || this.#isStopped) break;
       if (!entry.isDue) continue;
-      if (!this.#goesAtQos0(entry)) repeatableTopics.add(entry.topic);
-      else if (repeatableTopics.has(entry.topic)) break;
+      const { command, topic, qos, stamp } = entry;
+      const grantedQos = this.#owner.deliveryOf(topic!)?.qos;
+      if (grantedQos === undefined || Math.min(qos, grantedQos) > 0) repeatableTopics.add(topic);
+      else if (repeatableTopics.has(topic)) break;
+      else if (!entry.isAnnounced && !command.wasSent) {
+        entry.isAnnounced = hasAnnounced = true;
+        this.#owner.sender.announce(topic!, { ...command, stamp }, entry.wasOffline);
+      }
       batch.push(entry);
     }
-    return batch;
-  }
-
-  #goesAtQos0({ topic, qos }: Entry): boolean {
-    const grantedQos = this.#owner.deliveryOf(topic!)?.qos;
-    return grantedQos !== undefined && Math.min(qos, grantedQos) === 0;
-  }
-
-  /** Stores that commands are being sent at QoS 0, so that no crash repeats them. */
-  async #announce(batch: readonly Entry[]): Promise<void> {
-    const announced = batch.filter(
-      (entry) => !entry.isAnnounced && !entry.command.wasSent && this.#goesAtQos0(entry),
-    );
-    if (announced.length === 0 || this.#isStopped) return;
-    for (const entry of announced) {
-      entry.isAnnounced = true;
-      this.#owner.sender.announce(entry.topic!, { ...entry.command, stamp: entry.stamp }, entry.wasOffline);
-    }
+    if (!hasAnnounced) return batch;
     this.#durable.recordHeld();
     await this.#durable.whenStored();
+    return batch;
   }
 
   /** A packet that waits for a write is lost if the connection ends, although it counts as sent. */
@@ -324,24 +303,28 @@ export class HeldCommands {
   }
 
   /** Returns false if the read must be repeated. A command whose record is gone is dropped. */
-  async #read(entry: Entry, use: (record: DecodedRecord) => void): Promise<boolean> {
+  async #read(
+    entries: readonly Entry[],
+    use: (entry: Entry, record: DecodedRecord) => void,
+  ): Promise<boolean> {
     if (this.#isStopped) return true;
     const { queues, reads } = this.#host;
-    let isFound = false;
+    const missing = new Map(entries.map((entry) => [entry.command, entry]));
     const visit = () =>
-      queues.visitPositions([entry.command], ({ origin }) => {
-        isFound = true;
-        if (!this.#isStopped) use(origin);
-        return true;
+      queues.visitPositions([...missing.keys()].sort(byPosition), ({ origin }, command) => {
+        if (!this.#isStopped) use(missing.get(command)!, origin);
+        missing.delete(command);
+        return !this.#isStopped;
       });
     const isRead = await reads.run(visit, this.#session.owner);
-    if (isRead && !isFound && !this.#isStopped) {
+    if (!isRead || this.#isStopped) return this.#isStopped;
+    for (const entry of missing.values()) {
       this.#session.lostToRetention++;
       this.#session.perClient.skippedOffsets++;
       this.#session.dropRange('retention', originOf(entry.command), 1);
       this.#remove(entry);
     }
-    return isRead;
+    return true;
   }
 
   /** Sends or drops a command, unless the session is blocked. */
@@ -350,10 +333,7 @@ export class HeldCommands {
     const { message } = record;
     const { sender } = this.#owner;
     const delivery = this.#owner.deliveryOf(message.topicName);
-    const reason =
-      finalReasonOf(command) ??
-      this.#obstacleOf(record) ??
-      (delivery && this.#refusalOf(entry, record, delivery));
+    const reason = finalReasonOf(command) ?? this.#refusalOf(entry, record, delivery);
     if (reason === 'wait') return;
     if (reason !== undefined) {
       if (command.sends >= CLEAN_SENDS_MAX) sender.noteGivenUp(record);
@@ -376,37 +356,30 @@ export class HeldCommands {
     this.#entries.splice(index, 0, entry);
   }
 
-  /** Why a command is not sent to this subscription. */
+  /** Why a command is not sent. @param delivery undefined if the device has no subscription to it */
   #refusalOf(
     { command, wasOffline }: Entry,
     record: DecodedRecord,
-    delivery: Delivery<Session>,
+    delivery: Delivery<Session> | undefined,
   ): DropReason | 'wait' | undefined {
-    const { sender } = this.#owner;
-    const fate = sender.decide(record, delivery, wasOffline, true);
-    if (fate !== 'send') return fate;
-    if (command.wasSent && deliveredQos(this.#session, delivery, record.message) === 0) return 'disconnected';
-    return sender.isOversized(record, command.sends) ? 'unacknowledged' : undefined;
-  }
-
-  #obstacleOf(record: DecodedRecord): DropReason | undefined {
-    const { hub, queues } = this.#host;
     const { message, source } = record;
+    const { sender } = this.#owner;
     if (!this.#session.mayRead(message.topicName, source.topic)) return 'not-authorized';
     if (message.remainingMs <= 0) return 'expired';
-    const { queueAgeMaxMs } = queues.limitsOf(this.#session);
-    const isTooOld = queueAgeMaxMs > 0 && arrivalMs(hub, record) < recordCutoffMs(hub.clock, queueAgeMaxMs);
-    return isTooOld ? 'queue-limit' : undefined;
+    if (this.#host.queues.isTooOld(this.#session, record)) return 'queue-limit';
+    if (delivery === undefined) return undefined;
+    const fate = sender.decide(record, delivery, wasOffline, true);
+    if (fate !== 'send') return fate;
+    if (command.wasSent && deliveredQos(this.#session, delivery, message) === 0) return 'disconnected';
+    return sender.isOversized(record, command.sends) ? 'unacknowledged' : undefined;
   }
 
   #drop(entry: Entry, { message }: DecodedRecord, reason: DropReason): void {
     const session = this.#session;
-    const { outcomes } = this.#host;
-    const origin = originOf(entry.command);
-    if (reason === 'not-authorized' ? session.holdsDenied() : !outcomes.admits(session, message, origin))
+    if (reason === 'not-authorized' && session.holdsDenied()) return;
+    if (!session.drop(reason, message, originOf(entry.command), { alreadySent: entry.command.wasSent }))
       return;
     if (reason === 'queue-limit') session.perClient.skippedOffsets++;
-    outcomes.record(session, reason, message, origin, 0, { alreadySent: entry.command.wasSent });
     this.#remove(entry);
   }
 
@@ -424,10 +397,6 @@ export class HeldCommands {
 function finalReasonOf({ isUnrepeatable, sends }: HeldCommand): DropReason | undefined {
   if (isUnrepeatable) return 'disconnected';
   return sends >= CLEAN_SENDS_MAX ? 'unacknowledged' : undefined;
-}
-
-function topicsOf(entries: readonly Entry[]): Set<string> {
-  return new Set(entries.map(({ topic }) => topic!));
 }
 
 /** It has no log source, because the session's cursor has already passed the record. */

@@ -54,15 +54,12 @@ export class StoredQueues implements DeviceQueues {
     this.#settings = settings;
   }
 
-  keeps(clientId: string, user: Principal | undefined): boolean {
-    return keepsCommands(this.#host.hub, this.#settings, clientId, user);
-  }
-
   attach(session: Session, stored: StoredRecords): CommandQueue | undefined {
-    const { isQueueOnly, wasPrepared } = stored.session;
-    const isKept = isQueueOnly === true || this.keeps(session.clientId, session.principal);
-    const hasPrepared = wasPrepared && stored.subscriptions.some(({ isPrepared }) => isPrepared);
     const { hub } = this.#host;
+    const { isQueueOnly, wasPrepared } = stored.session;
+    const isKept =
+      isQueueOnly === true || keepsCommands(hub, this.#settings, session.clientId, session.principal);
+    const hasPrepared = wasPrepared && stored.subscriptions.some(({ isPrepared }) => isPrepared);
     const expires =
       (isKept || this.#settings.commandLifetimeMs > 0 || !!hub.commandCutoffs.current.all?.stamp) &&
       isAddedDevice(hub, session.clientId, session.principal);
@@ -78,7 +75,7 @@ export class StoredQueues implements DeviceQueues {
   ): Promise<SessionChanges | string | undefined> {
     const { hub, ended } = this.#host;
     const owner = store.index.get(clientId)?.owner;
-    if (!this.keeps(clientId, owner)) return undefined;
+    if (!keepsCommands(hub, this.#settings, clientId, owner)) return undefined;
     if (reason === 'session-deleted') return this.#renew(store, owner!);
     const stored = await store.readForUpdate(clientId);
     if (stored === undefined) return undefined;

@@ -14,6 +14,7 @@ import type { DurableSession } from '../../delivery/durable/durable-session.ts';
 import type { EndReason } from '../../delivery/durable/ended-sessions.ts';
 import { restoreSession } from '../../delivery/durable/restore-session.ts';
 import { disconnectedByAdmin, MqttError, unavailableError } from '../../errors.ts';
+import { keepsCommands } from '../../fleet/commands/command-filters.ts';
 import { userOf } from '../../fleet/devices/departure.ts';
 import { REASON, REASON_BY_ERROR } from '../../reason-codes.ts';
 import type { Session } from '../../sessions/live/session.ts';
@@ -446,7 +447,7 @@ export class LocalSessions implements Sessions {
       const failure =
         durable.expirySeconds === 0 &&
         !session.writesReceipts &&
-        !this.#options.commands.keeps(clientId, session.principal)
+        !keepsCommands(this.#hub, this.#options.settings, clientId, session.principal)
           ? await this.#remove(clientId)
           : await this.store.write(clientId, {
               ...changes,

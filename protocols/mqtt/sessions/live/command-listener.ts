@@ -19,13 +19,15 @@ export interface CommandListener<Session> extends CommandScope {
   readonly isFirstConnection: boolean;
   /** Nothing can be sent before the client's first SUBSCRIBE. */
   readonly awaitsSubscription: boolean;
-  /** The queue need not be read, because nothing in it can be sent yet. */
-  readonly isIdle: boolean;
   /** Commands behind the session's cursors, or retained messages among them, are being sent. `Lag.resume` follows. */
   readonly isSending: boolean;
   /** Whether messages from before the connection or a SUBSCRIBE have yet to be sent. */
   readonly hasOldBacklog: boolean;
+  /** Set by {@link claim}, and cleared by the next PINGREQ. */
+  hasNewSubscriptions: boolean;
   readonly pause: CommandPause;
+  /** See fleet/commands/held-commands.ts. */
+  readonly held: { readonly count: number; start(): void; toStored(): HeldCommand[] };
   /** See fleet/commands/command-sender.ts. Its records are decoded ones. */
   readonly sender: {
     expiresInFlight(record: Origin): boolean;
@@ -34,8 +36,6 @@ export interface CommandListener<Session> extends CommandScope {
   };
   /** Call once the cursors are restored. Nothing may be sent until it resolves. Never rejects. */
   prepare(): Promise<void> | undefined;
-  /** Call once the in-flight messages have been resent. */
-  start(): void;
   /** Whether to {@link offer} a decoded QoS 0 record, although it arrived while the device was offline. */
   keepsOffline(record: Origin): boolean;
   /** Sends, holds or drops the decoded record at the session's cursor. After false, `Lag.resume` follows. */
@@ -46,12 +46,9 @@ export interface CommandListener<Session> extends CommandScope {
   isUnclaimed(filter: string): boolean;
   /** Call after SUBACK, with the filters that it grants, and those of them that the client did not have. */
   claim(granted: readonly string[], added: readonly string[]): void;
-  /** Whether the client has claimed a filter since the previous call. */
-  takeNewSubscriptions(): boolean;
   /** Call for each filter of an UNSUBSCRIBE. If the queue keeps the filter, returns whether the client had it. */
   release(filter: string): boolean | undefined;
   toStored(subscription: StoredSubscription): StoredSubscription;
-  heldCommands(): HeldCommand[];
   notes(): QueueNotes | undefined;
   /** Call before a packet of the client is handled. */
   onPacket(type: number): void;

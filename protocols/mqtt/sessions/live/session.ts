@@ -40,7 +40,7 @@ import {
 } from '../../wire/packets/publish-writer.ts';
 import type { MessageView } from '../../wire/records/message-view.ts';
 import type { DropReason, LossReason, Outcome } from '../outcomes/outcome.ts';
-import type { Outcomes, Recipient } from '../outcomes/outcomes.ts';
+import type { Details, Outcomes, Recipient } from '../outcomes/outcomes.ts';
 import type { ReceiptWriter } from '../outcomes/receipt-writer.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
@@ -683,11 +683,16 @@ export class Session implements Recipient {
   }
 
   /** Gives up a message. Returns false if the session is blocked and the message must be retried, like {@link deliver}. */
-  drop(reason: DropReason, message: MessageView | undefined, origin: Origin | undefined): boolean {
+  drop(
+    reason: DropReason,
+    message: MessageView | undefined,
+    origin: Origin | undefined,
+    details?: Details,
+  ): boolean {
     if (this.#closed) return true;
     if (message?.hasHeaders && reason !== 'not-authorized' && !this.#outcomes.admits(this, message, origin))
       return false;
-    this.#outcomes.record(this, reason, message, origin, 0);
+    this.#outcomes.record(this, reason, message, origin, 0, details);
     return true;
   }
 

@@ -42,12 +42,19 @@ export interface Recipient extends BlockHolder, ReceiptClient {
 const SENDS_MAX = 1000;
 const QOS0_SENDS_MAX = 32;
 
-interface Details {
+export interface Details {
   /** The number of messages, of which the origin is the first. */
   readonly count?: number;
   readonly detail?: string;
   /** Marks an unacknowledged message of a stored session. */
   readonly alreadySent?: boolean;
+}
+
+/** Whether the client gets the record only because it asked for history, on this connection or an earlier one. */
+export function isReplayed({ replayEnds }: Pick<Recipient, 'replayEnds'>, origin: Origin): boolean {
+  // An in-flight message has no log source, and knows whether it was replayed.
+  const end = origin.logSource && replayEnds?.get(topicPartitionKey(origin.source));
+  return origin.isReplay === true || (end !== undefined && origin.sourceOffset < end.offset);
 }
 
 export class Outcomes {
@@ -178,10 +185,7 @@ export class Outcomes {
   }
 
   #receiptId(client: Recipient, message: MessageView, origin: Origin | undefined): string | undefined {
-    if (origin === undefined || origin.isReplay || !this.writesReceipts(client)) return undefined;
-    // An in-flight message has no log source, and knows whether it was replayed.
-    const replayEnd = origin.logSource && client.replayEnds?.get(topicPartitionKey(origin.source));
-    if (replayEnd && origin.sourceOffset < replayEnd.offset) return undefined;
+    if (origin === undefined || !this.writesReceipts(client) || isReplayed(client, origin)) return undefined;
     const id = message.receiptId;
     if (id === undefined || !getsReceipts(this.#hub.settings, message.topicName)) return undefined;
     return isBystander(this.#hub, client, message.topicName) ? undefined : id;

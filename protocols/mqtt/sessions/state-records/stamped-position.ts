@@ -21,6 +21,11 @@ export function precedes(left: StampedPosition, right: StampedPosition): boolean
   return isSamePartition(left, right) ? left.offset < right.offset : left.stamp < right.stamp;
 }
 
+/** The order in which neighbouring records can share a read. */
+export function byPosition(left: LogPosition, right: LogPosition): number {
+  return left.partition - right.partition || left.offset - right.offset;
+}
+
 export function isSamePosition(left: LogPosition, right: LogPosition): boolean {
   return left.offset === right.offset && isSamePartition(left, right);
 }
