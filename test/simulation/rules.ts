@@ -22,6 +22,16 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
       ],
     ],
   },
+  'queue-dead-letter-waits-for-its-record': {
+    schedule: 'restart-before-dead-letter',
+    edits: [
+      [
+        'src/features/queues/log-reads.ts',
+        'await confirmEndOffset(hub, partition)',
+        'partition.highWatermark',
+      ],
+    ],
+  },
   'queue-gives-up-only-a-sole-suspect': {
     workload: 'queue-retries',
     edits: [

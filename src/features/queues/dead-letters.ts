@@ -9,7 +9,7 @@ import { prepareSideCopy, type SideCopy, type SideCopyRequest } from '../../../p
 import { closedTopic, HEADERS_MAX } from '../../../protocols/writes/topic-rules.ts';
 import { checkSource, payerOf } from './dead-letter-access.ts';
 import type { PendingRecord } from './lane.ts';
-import { visitRecords } from './log-reads.ts';
+import { visitCommitted } from './log-reads.ts';
 import type { Queue } from './queue.ts';
 import type { QueuePartition } from './queue-partition.ts';
 
@@ -200,13 +200,12 @@ export class DeadLetters {
       : `topic "${name}" must set ${ENABLING_CONFIG}=true`;
   }
 
-  /** A record that retention or compaction has removed gets a dead letter without content. */
+  /** A record that retention, compaction or a truncation has removed gets a dead letter without content. */
   async #copy(source: Partition, offset: number): Promise<Content | string> {
-    if (offset < source.logStartOffset) return NO_CONTENT;
     let content = NO_CONTENT;
-    const end = await visitRecords(this.#queue.cursor, source, { offset, maxBytes: 1 }, (record) => {
+    const end = await visitCommitted(this.#queue, source, { offset, maxBytes: 1 }, (record) => {
       if (record.offset === offset) content = copyContent(record);
-      return false;
+      return record.offset === offset;
     });
     return typeof end === 'string' ? end : content;
   }

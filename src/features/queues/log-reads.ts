@@ -11,6 +11,11 @@ const SCAN_RUNS_MAX = 256;
 const SCAN_READS_MAX = 256;
 const LOOKUP_BYTES = 64 * 1024;
 
+interface Reader {
+  readonly hub: Hub;
+  readonly cursor: RecordCursor;
+}
+
 export interface Scan {
   readonly runs: readonly Run[];
   readonly endOffset: number;
@@ -94,9 +99,38 @@ export async function visitRecords(
   }
 }
 
+/**
+ * Like {@link visitRecords}, for an offset that is known to have been committed. If the result is a number, it exceeds
+ * `offset`, and the unvisited offsets below it have no record. `visit` must not stop at `offset` itself.
+ */
+export async function visitCommitted(
+  { hub, cursor }: Reader,
+  partition: Partition,
+  read: { readonly offset: number; readonly maxBytes: number },
+  visit: (record: RecordCursor) => boolean,
+): Promise<number | string> {
+  const { offset } = read;
+  const name = `${partition.topic}-${partition.partition}`;
+  // This node's high watermark lags after a restart or an election, and without a replica.
+  if (offset >= partition.highWatermark) {
+    const endOffset = await confirmEndOffset(hub, partition);
+    if (endOffset === undefined) return `${name} is unavailable`;
+    if (offset >= endOffset) return Number.POSITIVE_INFINITY;
+  }
+  if (offset < partition.logStartOffset) return partition.logStartOffset;
+  const end = await visitRecords(cursor, partition, read, visit);
+  return typeof end === 'string' || end > offset ? end : `offset ${offset} of ${name} is not available yet`;
+}
+
+/** The end of the log according to its leader. Undefined if the partition is unavailable. */
+async function confirmEndOffset({ cluster }: Hub, partition: Partition): Promise<number | undefined> {
+  if (cluster.multiNode !== undefined) return cluster.multiNode.dataPlane.commitTail(partition);
+  return partition.isLeader && partition.openError === undefined ? partition.highWatermark : undefined;
+}
+
 /** Those of the offsets that still have a record, or why the log cannot be read. */
 export async function findPresent(
-  cursor: RecordCursor,
+  reader: Reader,
   partition: Partition,
   offsets: readonly number[],
 ): Promise<Set<number> | string> {
@@ -104,8 +138,8 @@ export async function findPresent(
   const present = new Set<number>();
   let readEnd = 0;
   for (const offset of offsets.toSorted((left, right) => left - right)) {
-    if (offset < readEnd || offset < partition.logStartOffset || offset >= partition.highWatermark) continue;
-    const end = await visitRecords(cursor, partition, { offset, maxBytes: LOOKUP_BYTES }, (record) => {
+    if (offset < readEnd) continue;
+    const end = await visitCommitted(reader, partition, { offset, maxBytes: LOOKUP_BYTES }, (record) => {
       if (wanted.has(record.offset)) present.add(record.offset);
       return true;
     });

@@ -148,12 +148,12 @@ class Redrive {
     { log }: QueuePartition,
     offsets: readonly number[],
   ): Promise<ReadonlySet<number> | QueueError> {
-    const { hub, cursor } = this.#queue;
+    const { hub } = this.#queue;
     // A topic that is missing from the cache is known to be deleted only after a sync.
     if (log === undefined) return (await hub.cluster.sync()) ? new Set() : UNAVAILABLE;
     const unanswered = await hub.cluster.multiNode?.dataPlane.refreshOffsets(log.topic);
     const isOffline = log.openError !== undefined || unanswered?.includes(log);
-    const present = isOffline ? 'the partition is offline' : await findPresent(cursor, log, offsets);
+    const present = isOffline ? 'the partition is offline' : await findPresent(this.#queue, log, offsets);
     return typeof present === 'string'
       ? queueError('unavailable', `Cannot read ${log.topic}: ${present}`)
       : present;

@@ -7,6 +7,7 @@ import { COORDINATOR_SCHEDULES } from './coordinators.ts';
 import { DATA_LOSS_SCHEDULES } from './data-loss.ts';
 import { ISOLATION_SCHEDULES } from './isolation.ts';
 import { MQTT_SCHEDULES } from './mqtt.ts';
+import { QUEUE_SCHEDULES } from './queues.ts';
 import { REPAIR_SCHEDULES } from './repair.ts';
 import { REPLICATION_SCHEDULES } from './replication.ts';
 import { RESPONSE_SCHEDULES } from './responses.ts';
@@ -26,6 +27,7 @@ export const SCHEDULES: Readonly<Record<string, Schedule>> = {
   ...CATALOG_SCHEDULES,
   ...RESPONSE_SCHEDULES,
   ...COORDINATOR_SCHEDULES,
+  ...QUEUE_SCHEDULES,
   ...MQTT_SCHEDULES,
   ...COLD_START_SCHEDULES,
   ...ISOLATION_SCHEDULES,
