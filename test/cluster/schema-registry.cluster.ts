@@ -1,4 +1,4 @@
-// The schema registry through kill -9, a restore, a change of leader and an upgrade.
+// The schema registry through kill -9, a restore and a change of leader.
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
@@ -63,7 +63,8 @@ it('serialises the writes of all nodes through a change of leader', async () => 
     );
   await registerOn(cluster.nodes, 'before');
   await cluster.settled();
-  for (const query of ['', '?permanent=true']) await ok(first, `DELETE /subjects/s/versions/12${query}`);
+  for (const query of ['', '?permanent=true'])
+    await ok(cluster.node(1), `DELETE /subjects/s/versions/12${query}`);
 
   const leader = cluster.leaderOf('__mqtt_schemas');
   const during = registerOn(
