@@ -134,8 +134,13 @@ it('a backup includes everything around a segment that is short or missing', asy
   const [first, second] = segmentsUnder(join(directory, 'data'), 'jobs');
   await hub.stop();
   const restarted = await start(directory, BASE);
+  // The last-value index opens every segment after a start. A removed file stays readable until the hub notices.
+  await expect.poll(() => restarted.broker.messaging!.lastValues.refresh(), WAIT).toBeUndefined();
   rmSync(join(directory, 'data', first!));
   truncateSync(join(directory, 'data', second!), 100);
+  await expect
+    .poll(async () => (await fetch(`${restarted.adminUrl}/api/v1/problems`)).text(), WAIT)
+    .toContain('partition jobs-0: offsets 0 to');
   expect(await consume(restarted, 'jobs', 0)).toEqual(values.slice(2));
   await restarted.broker.backups!.run(async (archive) => {
     await restoreBackup(archive, join(copy, 'data'), { onCorruptLog: () => {} });
@@ -158,7 +163,7 @@ it('no reader misses a new record after a power cut with relaxed flushing', asyn
   for (const clientId of Object.keys(FILTERS)) await receive(await resume(hub, clientId), 'lost 3');
   for (const copied of [targets.sunk, targets.bridged]) await expect.poll(copied, WAIT).toHaveLength(4);
   // The stop stores every cursor. Only the topic's files are those of the running hub, without their unflushed tail.
-  cpSync(join(directory, 'data/topics/jobs'), join(afterCut, 'jobs'), { recursive: true });
+  copyCrashImage(join(directory, 'data/topics/jobs'), join(afterCut, 'jobs'));
   await hub.stop();
   rmSync(join(directory, 'data/topics/jobs'), { recursive: true });
   rmSync(join(directory, 'data/index'), { recursive: true });
