@@ -201,7 +201,7 @@ describe('restore', () => {
     archive = await succeed(root, `backup - --admin ${hub.adminUrl}`);
     const log = join(directory, 'data/topics/orders/0');
     const segment = join(log, fs.readdirSync(log).find((name) => name.endsWith('.log'))!);
-    fs.writeFileSync(segment, flip(fs.readFileSync(segment), 'payload'));
+    fs.writeFileSync(segment, flip(fs.readFileSync(segment), 'payload'), { flag: 'r+' });
     archiveOfCorruptLog = await succeed(root, `backup - --admin ${hub.adminUrl}`);
     await hub.stop();
   });

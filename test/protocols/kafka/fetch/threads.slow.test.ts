@@ -185,7 +185,7 @@ test('a thread decompresses a backlog, and leaves a damaged block to the main th
   const path = join(kafka.directory, 'topics/t/0', (await partition.segments())[0]!.file);
   const bytes = readFileSync(path);
   bytes[bytes.length >> 1]! ^= 1;
-  writeFileSync(path, bytes);
+  writeFileSync(path, bytes, { flag: 'r+' });
   const progress = await partition.readInThread({ offset: 0, upTo: 'highWatermark' }, async (span) => {
     const reader = new SpanReader(span);
     const buffer = Buffer.allocUnsafeSlow(FETCH_BYTES);
@@ -326,7 +326,7 @@ test('a damaged batch is never served, and the ordinary read reports and skips i
     const path = join(kafka.directory, 'topics', name);
     const bytes = readFileSync(path);
     const at = bytes.indexOf('<1000>');
-    if (at >= 0) writeFileSync(path, bytes.fill('!', at + 10, at + 11));
+    if (at >= 0) writeFileSync(path, bytes.fill('!', at + 10, at + 11), { flag: 'r+' });
   }
   const { responses, values } = await consume();
   const { offset, endOffset } = kafka.store.scrubStatus.gaps[0]!;
