@@ -4,6 +4,7 @@ import { createClient } from '../../../src/embedded/client.ts';
 import { partitionOfKey } from '../../../storage/base/murmur2.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { mqttJsOn, Queue } from '../../helpers/mqtt-clients.ts';
+import { until } from '../../helpers/wait.ts';
 
 const MQTT_LISTENER = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
 
@@ -206,6 +207,34 @@ describe('retained messages in a cluster', () => {
     }
     isPublishing = false;
     await publishing;
+  });
+
+  it('sends no older value to a repeated subscription on a node that is behind the index', async () => {
+    await createTopic('gauge', [5]);
+    const { publish } = await connect(2);
+    const { client, next } = await subscribe(4, 'gauge/a');
+    let reply!: (result: unknown) => void;
+    const outcome = new Promise((resolve) => {
+      reply = resolve;
+    });
+    const held = holdRequest(5, 'mqtt.retained.write', outcome);
+    const publishes = [publish('gauge/a', '1', true)];
+    const sendWrite = await held;
+    publishes.push(publish('gauge/a', '2', true));
+    expect([await next(), await next()]).toEqual(['1', '2']);
+    const refresh = vi.spyOn(hubOf(4).cluster.multiNode!.dataPlane, 'refreshScope');
+    const subscribed = client.subscribeAsync('gauge/a', { qos: 1 });
+    await until('the offsets are refreshed', () => refresh.mock.settledResults[0]?.type === 'fulfilled');
+    const { proxy } = hubOf(4).topics.partition('gauge', 0) as unknown as { proxy: { applyReport(): void } };
+    const stall = vi.spyOn(proxy, 'applyReport').mockReturnValue();
+    publishes.push(publish('gauge/a', '3', true));
+    await until('3 is committed', () => hubOf(5).topics.partition('gauge', 0)!.highWatermark === 3);
+    reply(sendWrite());
+    await Promise.all([subscribed, ...publishes]);
+    expect(await next()).toBe('retained 2');
+    stall.mockRestore();
+    await publish('gauge/a', '4', true);
+    expect([await next(), await next()]).toEqual(['3', '4']);
   });
 
   it('refuses a change that arrives after its retry', async () => {

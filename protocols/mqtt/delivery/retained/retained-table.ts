@@ -433,12 +433,15 @@ export class RetainedTable {
 
   #byPartition(changes: readonly RetainedChange[]): Map<number, StateRecord[]> {
     const byPartition = new Map<number, StateRecord[]>();
+    // The index does not show the owner of an earlier change in this write.
+    const earlierTopics = new Set<string>();
     for (const { topic, value, owner, stamp } of changes) {
       const partition = this.#openTable.partitionOf(topic);
-      if (this.#hasOwners || owner !== undefined) {
+      if (this.#hasOwners || owner !== undefined || earlierTopics.size > 0) {
         const storedOwner = this.index.find(topic)?.entry?.owner ?? this.#earlyOwners.get(topic);
-        if (owner !== storedOwner || this.isWriting(topic))
+        if (owner !== storedOwner || this.isWriting(topic) || earlierTopics.has(topic))
           append(byPartition, partition, { ...ownerRecord(topic, owner), stamp });
+        earlierTopics.add(topic);
       }
       append(byPartition, partition, { key: Buffer.from(topic), value, stamp });
     }

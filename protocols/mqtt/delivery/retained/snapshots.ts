@@ -31,10 +31,15 @@ export interface IndexBacklog {
   mayBeStale?(entry: RetainedEntry): boolean;
 }
 
+interface ReplacedState extends RetainedTopic {
+  /** The topic's next state, without its message, if that was not kept. */
+  omittedNext?: RetainedTopic;
+}
+
 export class RetainedSnapshots {
   readonly #index: { readonly version: number };
   /** Earlier states of each topic, oldest first. */
-  readonly #replaced = new Map<RetainedTopic, RetainedTopic[]>();
+  readonly #replaced = new Map<RetainedTopic, ReplacedState[]>();
   #replacedCount = 0;
   #replacedBytes = 0;
   #openCount = 0;
@@ -61,11 +66,12 @@ export class RetainedSnapshots {
       ready: backlog?.indexed && this.#awaitBacklog(backlog),
       stateOf: (topic) => {
         if (contains(topic)) return topic;
-        return isOpen && topic.entry !== undefined
-          ? this.#replaced
-              .get(topic)
-              ?.findLast((state) => contains(state) && !backlog?.mayBeStale?.(state.entry!))
-          : undefined;
+        if (!isOpen || topic.entry === undefined) return undefined;
+        const kept = this.#replaced
+          .get(topic)
+          ?.findLast((state) => contains(state) && !backlog?.mayBeStale?.(state.entry!));
+        // A snapshot that opens behind the index can need a state that was not kept. An older one is no substitute.
+        return kept?.omittedNext && contains(kept.omittedNext) ? undefined : kept;
       },
       isWithheld,
       close: () => {
@@ -77,7 +83,13 @@ export class RetainedSnapshots {
 
   /** Must be called before a topic's entry is replaced. */
   beforeReplace(topic: RetainedTopic): void {
-    if (this.#openCount === 0 || (this.#unreadyCount === 0 && topic.version > this.#versionMax)) return;
+    if (this.#openCount === 0) return;
+    if (this.#unreadyCount === 0 && topic.version > this.#versionMax) {
+      const last = this.#replaced.get(topic)?.at(-1);
+      if (last !== undefined)
+        last.omittedNext ??= { entry: { ...topic.entry!, unwritten: undefined }, version: topic.version };
+      return;
+    }
     if (this.#replacedCount === REPLACED_ENTRIES_MAX || this.#replacedBytes > REPLACED_BYTES_MAX)
       this.#dropReplaced();
     const states = this.#replaced.get(topic) ?? [];

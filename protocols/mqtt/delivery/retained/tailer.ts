@@ -311,18 +311,22 @@ export class RetainedTailer {
     else this.#moveTo(nextOffset, end - start);
   }
 
-  /** Returns the last change for each topic in the range. */
+  /**
+   * Returns each batch's last change of each topic, in log order. A subscription can start after any batch, and its
+   * snapshot needs the value at that offset.
+   */
   #changesIn(range: RecordRange, isLookAhead: boolean): readonly RetainedChange[] {
     const { bytes, start, end } = range;
     // A byte search rules out most ranges without decoding them.
     if (bytes.subarray(start, end).indexOf(RETAIN_NAME_BYTES) < 0) return NO_CHANGES;
     const { cursor } = this.#options;
-    const changes = new Map<string, RetainedChange>();
+    const allChanges: RetainedChange[] = [];
     cursor.reset(range);
     while (cursor.nextBatch()) {
       if (cursor.batchIsControl || cursor.batchLastOffset < this.#position) continue;
       const isProcessed = cursor.batchLastOffset < this.#lookAheadOffset;
       if (cursor.batchIsTransactional ? isLookAhead : isProcessed) continue;
+      const changes = new Map<string, RetainedChange>();
       while (cursor.nextRecord()) {
         if (cursor.offset < this.#position) continue;
         const change = this.#options.changeOf(cursor, this);
@@ -332,8 +336,9 @@ export class RetainedTailer {
         changes.set(change.topic, mustFlush ? { ...change, defersFlush: false } : change);
         if (isLookAhead && change.value === null) this.#noteClear(change.topic, cursor.offset);
       }
+      for (const change of changes.values()) allChanges.push(change);
     }
-    return [...changes.values()];
+    return allChanges;
   }
 
   #noteClear(topic: string, offset: number): void {

@@ -154,6 +154,8 @@ export class RetainedTailers implements RetainedIndexing {
 
   async #write(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
     const remaining: RetainedChange[] = [];
+    // A change in memory must not overtake an earlier one that is written.
+    const writtenTopics = new Set<string>();
     let source: SourcePartition | undefined;
     let replayStart = 0;
     for (const change of changes) {
@@ -161,8 +163,10 @@ export class RetainedTailers implements RetainedIndexing {
         source = change.source;
         replayStart = this.#replayStartOf(source);
       }
-      if (!isUpdate(change) || change.sourceOffset < replayStart || !this.#table.replaceInMemory(change))
-        remaining.push(change);
+      const mayDefer = isUpdate(change) && change.sourceOffset >= replayStart;
+      if (mayDefer && !writtenTopics.has(change.topic) && this.#table.replaceInMemory(change)) continue;
+      remaining.push(change);
+      writtenTopics.add(change.topic);
     }
     if (source !== undefined && remaining.length < changes.length)
       this.#heldSources.set(source, (this.#heldSources.get(source) ?? 0) + 1);

@@ -55,6 +55,17 @@ describe.each(Object.entries(WRITES))('a %s change', (_, write) => {
   });
 });
 
+it.each([
+  ['another user', [{ owner: 'bob' }, { owner: 'ann' }], 'ann'],
+  ['a clear', [{ owner: undefined, value: null }, { owner: 'ann' }], 'ann'],
+  ['a user', [{ owner: 'bob' }, { owner: undefined }], undefined],
+])('charges a message to its own user after a change by %s in the same write', async (_, fields, owner) => {
+  const table = await RetainedTable.open(new FakeHub(), 1024);
+  if (owner !== undefined) await table.write([{ ...changeAt(1), owner }]);
+  await table.write(fields.map((each, index) => ({ ...changeAt(2 + index), ...each })));
+  expect(table.index.find(topic)?.entry).toMatchObject({ stamp: 3, owner });
+});
+
 it('moves the arrival clock past a stored stamp from the future', async () => {
   const hub = new FakeHub();
   const stamp = 2 ** 52;

@@ -147,6 +147,20 @@ it('bounds the memory of unwritten messages', async () => {
   expect(table.isWriteBackDue).toBe(false);
 });
 
+it.each([
+  ['the message at its end offset', 2, 1],
+  ['no older message in place of one that was not kept', 3, undefined],
+])('a snapshot that opens behind the index has %s', async (_, endOffset, sourceOffset) => {
+  const { table, update } = await createFixture();
+  const { version } = table.index;
+  const earlier = table.snapshots.open();
+  for (const payload of ['not kept', 'latest']) table.replaceInMemory(update(payload));
+  const late = table.snapshots.open({ version, endOffsets: { get: () => endOffset }, indexed: undefined });
+  const topic = table.index.find('a')!;
+  expect(late.stateOf(topic)?.entry?.sourceOffset).toBe(sourceOffset);
+  expect(earlier.stateOf(topic)?.entry?.sourceOffset).toBe(1);
+});
+
 it('a scan returns the message of its snapshot, although that was never written', async () => {
   const { table, update } = await createFixture();
   const snapshot = table.snapshots.open();
