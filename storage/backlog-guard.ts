@@ -10,6 +10,8 @@ export interface SparedSegment {
 
 export interface StoredLog extends LogIdentity {
   readonly segments: readonly Omit<SparedSegment, 'ageMs'>[];
+  /** Waits until the deletions in progress have freed their space. Never rejects. */
+  spaceFreed(): Promise<void>;
 }
 
 export interface Shortage {
@@ -27,7 +29,10 @@ export interface BacklogGuard {
   readonly isInUse: boolean;
   /** The first offset that must outlast `retentionMs`, or infinity. */
   neededFrom(log: LogIdentity): Promise<number>;
-  /** Deletes the oldest spared segments until the shortage ends or none is left. Returns whether it deleted any. */
+  /**
+   * Deletes the oldest spared segments until the shortage ends or none is left. Returns whether it deleted any, or
+   * earlier deletions will end the shortage.
+   */
   giveUp(shortage: Shortage): Promise<boolean>;
 }
 

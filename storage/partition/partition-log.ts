@@ -485,6 +485,12 @@ export class PartitionLog implements FlusherHost {
     return this.#retention.deleteRecords(beforeOffset);
   }
 
+  /** Waits until the deletions in progress have freed their space. A shared volume frees it after `deleteRecords`. */
+  async spaceFreed(): Promise<void> {
+    await this.#retention.settled();
+    await this.#store.volume?.cleanedUp(this.directory);
+  }
+
   /** See {@link LogRetention.spared}. */
   get spared(): readonly SparedSegment[] {
     return this.#retention.spared;

@@ -162,6 +162,11 @@ export class EpochDirectory {
     if (this.#state !== 'recovering') await this.#commits.run();
   }
 
+  /** Waits until the unlinked files are deleted, except those that a link keeps. Never rejects. */
+  async cleanedUp(): Promise<void> {
+    if (this.#state === 'active') await this.#track(this.#cleanups.run());
+  }
+
   async #openStored(stored: StoredFile, mode: 'create' | 'write'): Promise<OpenFile> {
     const { guard, epoch } = this.#options;
     const isOwn = writerEpochOf(stored.file) === epoch;

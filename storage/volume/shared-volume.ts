@@ -204,6 +204,11 @@ export class SharedVolume {
     this.#epochAt(dirname(from)).link(basename(from), basename(to));
   }
 
+  /** See {@link EpochDirectory.cleanedUp}. @param directory the directory of a log, which may have closed */
+  async cleanedUp(directory: string): Promise<void> {
+    await this.#epochs.get(directory)?.cleanedUp();
+  }
+
   /** Every node calls this after closing the topic's logs, which also removes whatever a delayed leader created. */
   async deleteTopic(topicId: string): Promise<void> {
     await this.#removeTree(this.#topicDirectory(topicId));

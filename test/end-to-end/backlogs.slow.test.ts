@@ -1,11 +1,13 @@
 // The built-in retention spares what a bridge or sink has yet to forward, while there is room.
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { Hub } from '../../protocols/port/index.ts';
+import type { HubPartition } from '../../src/hub/partition.ts';
 import { nodeFileSystem } from '../../storage/index.ts';
 import { SkippingClock } from '../helpers/clocks.ts';
-import { SHARED_VOLUME_SETTINGS, startCluster } from '../helpers/cluster.ts';
+import { SHARED_VOLUME_SETTINGS, startCluster, type TestNode } from '../helpers/cluster.ts';
 import { startHub, type TestHub } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
@@ -195,18 +197,16 @@ describe('when space is short', () => {
     return sizes.filter((size) => size >= RECORD_BYTES).length * RECORD_BYTES;
   }
 
-  /** Gives the directory's disk room for this many records, above the reserve and its margin. */
-  function limitDisk(directory: string, records: number) {
+  /** Gives each directory's disk room for this many records, above the reserve and its margin. */
+  function limitDisk(directories: readonly string[], records: number) {
     const { freeBytes } = nodeFileSystem;
     const spies = [
       vi.spyOn(nodeFileSystem, 'totalBytes').mockResolvedValue(1024 * MIB),
-      vi
-        .spyOn(nodeFileSystem, 'freeBytes')
-        .mockImplementation(async (path) =>
-          path.startsWith(directory)
-            ? 320 * MIB + records * RECORD_BYTES - (await segmentBytes(directory))
-            : freeBytes(path),
-        ),
+      vi.spyOn(nodeFileSystem, 'freeBytes').mockImplementation(async (path) => {
+        const directory = directories.find((each) => path.startsWith(each));
+        if (directory === undefined) return freeBytes(path);
+        return 320 * MIB + records * RECORD_BYTES - (await segmentBytes(directory));
+      }),
     ];
     onTestFinished(() => {
       for (const spy of spies) spy.mockRestore();
@@ -219,7 +219,7 @@ describe('when space is short', () => {
     const { hub, path } = await startNode(size + TOPICS + sinkToml('out', endpoint.url, '["a", "b"]'));
     await holdFour(hub);
     await untilListed(hub, /held for sink ..out..: 4,/);
-    if (limit === 'the disk') limitDisk(path, 5.5);
+    if (limit === 'the disk') limitDisk([path], 5.5);
     for (let count = 0; count < 3; count++) await publishOld(hub.broker.hub, 'fresh', 0, RECORD_BYTES);
     await untilListed(hub, /had forwarded them: 2"/);
     await untilListed(hub, /held for sink ..out..: 2,/);
@@ -254,36 +254,77 @@ describe('when space is short', () => {
         return result;
       }),
     );
-    limitDisk(path, 3.5);
+    limitDisk([path], 3.5);
     expect(await hasDeleted).toBe(false);
   });
 
-  test.each([
-    ['replicated', []],
-    ['shared-volume', SHARED_VOLUME_SETTINGS],
-  ])(
-    'a %s cluster spares on every node, and frees space for a node that leads nothing',
-    async (mode, settings) => {
-      const endpoint = await startTarget();
-      const cluster = await startCluster({
-        toml: LISTENER + TOPICS + sinkToml('out', endpoint.url, '["a", "b"]'),
-        settings: [...SETTINGS, ...settings],
-      });
-      onTestFinished(() => cluster.stop());
-      const owner = cluster.node(cluster.node(1).broker.sinks!.ownerOf('out'));
-      await eventually(() => expect(owner.broker.sinks!.positions('out')).toHaveLength(2));
-      await holdFour(owner);
-      await publishOld(owner.broker.hub, 'fresh', 8);
-      await untilStart(cluster.leaderOf('fresh'), 1, 'fresh');
-      const leaders = () => ['a', 'b'].map((topic) => cluster.leaderOf(topic));
-      const spared = async () => {
-        const views = await Promise.all(cluster.nodes.map(({ broker }) => broker.backlogs!.list()));
-        return views.flat().reduce((sum, view) => sum + view.spared, 0);
-      };
-      await eventually(async () => expect(await spared()).toBe(4));
+  async function startSparingCluster(mode: string, settings: readonly string[] = []) {
+    const endpoint = await startTarget();
+    const cluster = await startCluster({
+      toml: LISTENER + TOPICS + sinkToml('out', endpoint.url, '["a", "b"]'),
+      settings: [...SETTINGS, ...settings, ...(mode === 'replicated' ? [] : SHARED_VOLUME_SETTINGS)],
+    });
+    onTestFinished(() => cluster.stop());
+    const owner = cluster.node(cluster.node(1).broker.sinks!.ownerOf('out'));
+    await eventually(() => expect(owner.broker.sinks!.positions('out')).toHaveLength(2));
+    await holdFour(owner);
+    await publishOld(owner.broker.hub, 'fresh', 8);
+    await untilStart(cluster.leaderOf('fresh'), 1, 'fresh');
+    const spared = async () => {
+      const views = await Promise.all(cluster.nodes.map(({ broker }) => broker.backlogs!.list()));
+      return views.flat().reduce((sum, view) => sum + view.spared, 0);
+    };
+    await eventually(async () => expect(await spared()).toBe(4));
+    const diskOf = ({ nodeId }: TestNode) =>
+      join(cluster.directory, mode === 'replicated' ? `node-${nodeId}` : 'volume');
+    return { endpoint, cluster, owner, spared, diskOf };
+  }
 
+  test.each([
+    ['shared-volume', 'the disk'],
+    ['replicated', 'the disk'],
+    ['replicated', 'retention_size'],
+  ])(
+    'a %s cluster gives up one segment when %s is short on all nodes, and deletion is slow',
+    async (mode, limit) => {
+      const size = limit === 'the disk' ? [] : [`storage.retention_size=${4.5 * RECORD_BYTES}B`];
+      const { cluster, spared, diskOf } = await startSparingCluster(mode, size);
+      const leader = cluster.leaderOf('a');
+      // Each step of a deletion spans several retention checks. A follower is slower than its leader.
+      const lag = () => sleep(500);
+      const { unlink } = nodeFileSystem;
+      const slowUnlink = vi.spyOn(nodeFileSystem, 'unlink').mockImplementation(async (path) => {
+        if (path.endsWith('.log') && (mode !== 'replicated' || !path.startsWith(diskOf(leader)))) await lag();
+        return unlink(path);
+      });
+      onTestFinished(() => slowUnlink.mockRestore());
+      for (const follower of mode === 'replicated' ? cluster.nodes.filter((node) => node !== leader) : []) {
+        const log = (logOf(follower, 'a') as HubPartition).log!;
+        const deleteRecords = log.deleteRecords.bind(log);
+        vi.spyOn(log, 'deleteRecords').mockImplementation((offset) =>
+          lag().then(() => deleteRecords(offset)),
+        );
+      }
+
+      const disks = cluster.nodes.map(diskOf);
+      if (limit === 'the disk') limitDisk(disks, 4.5);
+      await publishOld(leader.broker.hub, 'fresh', 0, RECORD_BYTES);
+      await untilStart(leader, 1, 'a');
+      for (const disk of disks)
+        await eventually(async () => expect(await segmentBytes(disk)).toBeLessThan(5 * RECORD_BYTES));
+      const startOf = (topic: string) => logOf(cluster.leaderOf(topic), topic).logStartOffset;
+      expect(['a', 'b', 'fresh'].map(startOf)).toEqual([1, 0, 1]);
+      expect(await spared()).toBe(3);
+    },
+  );
+
+  test.each(['replicated', 'shared-volume'])(
+    'a %s cluster spares on every node, and frees space for a node that leads nothing',
+    async (mode) => {
+      const { endpoint, cluster, owner, spared, diskOf } = await startSparingCluster(mode);
+      const leaders = () => ['a', 'b'].map((topic) => cluster.leaderOf(topic));
       const short = cluster.nodes.find((node) => !leaders().includes(node))!;
-      limitDisk(join(cluster.directory, mode === 'replicated' ? `node-${short.nodeId}` : 'volume'), 3.5);
+      limitDisk([diskOf(short)], 3.5);
       await untilListed(short, /had forwarded them: 1"/);
       await eventually(async () => expect(await spared()).toBe(3));
 

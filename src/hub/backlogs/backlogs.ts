@@ -7,7 +7,7 @@ import type { Hub, MetricSink, Partition, Service } from '../../../protocols/por
 import { lagFrom } from '../../../protocols/records/lag.ts';
 import type { LogIdentity } from '../../../storage/base/log-types.ts';
 import { sum } from '../../../storage/base/sum.ts';
-import type { BacklogGuard, LogStore, Shortage, SparedSegment, StoredLog } from '../../../storage/index.ts';
+import type { BacklogGuard, LogStore, Shortage, SparedSegment } from '../../../storage/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import type { HubPartition } from '../partition.ts';
 import {
@@ -33,6 +33,13 @@ const GIVEN_UP_REPORT_MS = 7 * 86_400_000;
 
 type Segment = LogIdentity & SparedSegment;
 
+/** One node's spared segments, and its earlier deletions. */
+interface SparedReport {
+  readonly segments: readonly Segment[];
+  /** The offset up to which segments were given up, by {@link logKey}. A follower frees that space a moment later. */
+  readonly givenUpEnds: readonly (readonly [string, number])[];
+}
+
 /** A forwarder's records in the partitions that this node leads. */
 export interface BacklogView extends ForwarderName {
   /** Unforwarded offsets that are past their retention, and the size of their segments. */
@@ -50,8 +57,7 @@ export class Backlogs implements BacklogGuard, Service {
   /** Each forwarder's reports. `atMs` is absent until they have arrived. */
   #latest: { readonly reports: Promise<Forwarder[][]>; atMs?: number } | undefined;
   readonly #givenUp = new Map<string, ForwarderName & { readonly count: number; readonly atMs: number }>();
-  /** The log start offsets that leaders have confirmed. A follower frees the space a moment later. */
-  readonly #confirmedStarts = new WeakMap<StoredLog, number>();
+  readonly #givenUpEnds = new WeakMap<Partition, number>();
   /** A segment that is being deleted is neither spared nor freed, so a list of the spared ones waits for this. */
   #deletions: Promise<unknown> = Promise.resolve();
   #checkedAtMs = Number.NEGATIVE_INFINITY;
@@ -71,7 +77,7 @@ export class Backlogs implements BacklogGuard, Service {
         this.#checkedAtMs = hub.clock.monotonic();
         store.requestMaintenance();
       }
-      return this.#deletions.then(() => this.#localSpared());
+      return this.#report();
     });
   }
 
@@ -91,16 +97,25 @@ export class Backlogs implements BacklogGuard, Service {
   }
 
   async giveUp({ logs, limit, missingBytes: measure }: Shortage): Promise<boolean> {
-    const replicas = new Map(logs.map((log) => [logKey(log), log]));
+    const replicas = new Map(logs.map((log) => [logKey(log), { log, segments: [...log.segments] }]));
     // On a shared volume, the logs that other nodes have open take the same space.
     const isShared = limit === 'disk' && this.#store.context.volume !== undefined;
-    const replies = await this.#askAll(SPARED_METHOD, () => this.#deletions.then(() => this.#localSpared()));
+    const replies = await this.#askAll(SPARED_METHOD, () => this.#report());
     const spared = replies
-      .flatMap(({ nodeId, reply }) => reply.map((segment) => ({ nodeId, segment })))
+      .flatMap(({ nodeId, reply }) => reply.segments.map((segment) => ({ nodeId, segment })))
       .filter(({ segment }) => isShared || replicas.has(logKey(segment)))
       .sort((left, right) => right.segment.ageMs - left.segment.ageMs);
-    const awaitingBytes = sum(logs, (log) => this.#bytesAwaitingDeletion(log));
+    // A copy that is deleted meanwhile may count twice. That only leaves the rest to the next check.
+    let awaitingBytes = 0;
+    // A former leader reports too. The highest offset sorts last, and so prevails.
+    const ends = replies.flatMap(({ reply }) => reply.givenUpEnds).sort((left, right) => left[1] - right[1]);
+    for (const [key, end] of new Map(ends)) {
+      const { log, segments = [] } = replicas.get(key) ?? {};
+      awaitingBytes += sum(segments, ({ endOffset, diskBytes }) => (endOffset <= end ? diskBytes : 0));
+      await log?.spaceFreed();
+    }
     let missingBytes = (await measure()) - awaitingBytes;
+    if (missingBytes <= 0) return awaitingBytes > 0;
     const chosen = new Map<number, Map<string, Segment>>();
     for (const { nodeId, segment } of spared) {
       if (missingBytes <= 0) break;
@@ -110,10 +125,6 @@ export class Backlogs implements BacklogGuard, Service {
     const deleted = await Promise.all(
       Array.from(chosen, ([nodeId, segments]) => this.#askToDelete(nodeId, [...segments.values()])),
     );
-    for (const segment of deleted.flat()) {
-      const log = replicas.get(logKey(segment));
-      if (log !== undefined) this.#confirmedStarts.set(log, segment.endOffset);
-    }
     return deleted.flat().length > 0;
   }
 
@@ -191,10 +202,14 @@ export class Backlogs implements BacklogGuard, Service {
     });
   }
 
-  #bytesAwaitingDeletion(log: StoredLog): number {
-    const startOffset = this.#confirmedStarts.get(log);
-    if (startOffset === undefined) return 0;
-    return sum(log.segments, ({ endOffset, diskBytes }) => (endOffset <= startOffset ? diskBytes : 0));
+  async #report(): Promise<SparedReport> {
+    await this.#deletions;
+    const givenUpEnds = this.#hub.topics
+      .list()
+      .flatMap(({ partitions }) => partitions)
+      .filter((partition) => this.#givenUpEnds.has(partition))
+      .map((partition) => [logKey(partition), this.#givenUpEnds.get(partition)!] as const);
+    return { segments: this.#localSpared(), givenUpEnds };
   }
 
   /** Omits the nodes that do not answer, such as those of an earlier release. */
@@ -235,7 +250,7 @@ export class Backlogs implements BacklogGuard, Service {
     return deleting;
   }
 
-  /** Deletes each segment that is still spared, with the ones before it. Returns those segments. Never rejects. */
+  /** Deletes each segment that is still spared, with the ones before it. Returns those that are gone. Never rejects. */
   async #deleteThrough(segments: readonly Segment[]): Promise<Segment[]> {
     const { topics, clock, log: logger } = this.#hub;
     const forwarders = await this.#forwarders();
@@ -244,7 +259,10 @@ export class Backlogs implements BacklogGuard, Service {
       const { endOffset } = segment;
       const partition = topics.getById(segment.topicId)?.partitions[segment.partition];
       const log = (partition as HubPartition | undefined)?.log;
-      if (partition === undefined || !log?.spared.some((each) => each.endOffset === endOffset)) continue;
+      if (partition === undefined || log === undefined) continue;
+      // Another node that lacks the same space may have asked first.
+      if (log.logStartOffset >= endOffset) deleted.push(segment);
+      if (!log.spared.some((each) => each.endOffset === endOffset)) continue;
       const losses = forwarders.map((reports) => ({
         forwarder: reports[0]!,
         count: lagFrom(partition, neededOffset(this.#hub, reports, partition), endOffset),
@@ -254,6 +272,7 @@ export class Backlogs implements BacklogGuard, Service {
         .catch((error: unknown) => logger.warn('log.not-maintained', { log: log.name, error }));
       if (log.logStartOffset < endOffset) continue;
       deleted.push(segment);
+      this.#givenUpEnds.set(partition, endOffset);
       for (const { forwarder, count } of losses.filter(({ count }) => count > 0)) {
         const { kind, name } = forwarder;
         const total = (this.#givenUp.get(forwarderKey(forwarder))?.count ?? 0) + count;
@@ -265,6 +284,7 @@ export class Backlogs implements BacklogGuard, Service {
           count,
         });
       }
+      await log.spaceFreed();
     }
     return deleted;
   }
