@@ -52,7 +52,7 @@ export class CommandSender {
   readonly #claims = new LazyMap<string, Claim>();
   /** See {@link owedTopicsOf}. */
   #possiblyOwed: Map<string, number> | undefined;
-  /** What {@link decide} has found out about the command that {@link send} gets next. */
+  /** Set by {@link decide} for the following call of {@link send}. */
   #isClaimed = false;
   #hasWaited = false;
   #nextWriteAtMs = 0;
