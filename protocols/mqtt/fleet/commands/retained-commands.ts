@@ -35,7 +35,7 @@ export function commandOf(hub: Hub, record: DecodedRecord, entryOf?: EntryLookup
   const expiry = remainingMs <= 0 ? 'passed' : Number.isFinite(remainingMs) ? 'pending' : 'none';
   const retention = retentionOf(hub, record, entryOf);
   // A spread with further properties is slow, and this runs twice for each waiting command.
-  const { topicId, partition, offset, stamp } = stampedPositionOf(record);
+  const { topicId, partition, offset, stamp } = record;
   return { topicId, partition, offset, stamp, topic, qos, expiry, retention };
 }
 
@@ -48,12 +48,11 @@ function retentionOf(hub: Hub, record: DecodedRecord, entryOf?: EntryLookup): Co
   const { retain, payloadStart, payloadEnd, topicName } = record.message;
   if (!retain) return 'none';
   if (payloadStart === payloadEnd) return entryOf ? 'withdrawn' : 'current';
-  const position = stampedPositionOf(record);
-  if (unretainedOf(hub).includes(position, position.offset)) return 'none';
+  if (unretainedOf(hub).includes(record, record.offset)) return 'none';
   const entry = entryOf?.(topicName);
-  if (!entryOf || (entry && isSamePosition(position, stampedPositionOf(entry)))) return 'current';
+  if (!entryOf || (entry && isSamePosition(record, stampedPositionOf(entry)))) return 'current';
   // An older value shows that the command was never retained.
-  return entry === undefined || precedes(position, stampedPositionOf(entry)) ? 'withdrawn' : 'none';
+  return entry === undefined || precedes(record, stampedPositionOf(entry)) ? 'withdrawn' : 'none';
 }
 
 /** Waits until the retained index has the acknowledged messages that match the filters. */
@@ -111,10 +110,9 @@ export class RetainedCommands {
   subscriptionFor(record: DecodedRecord, qos: number): EarlyValues | undefined {
     if (!record.message.retain) return undefined;
     const topic = record.message.topicName;
-    const position = stampedPositionOf(record);
     const due = earlyValuesOf(this.#session).filter((each) => {
       const value = each.matches(topic) && !each.isSent(topic) && each.valueOf(topic);
-      return value && isSamePosition(value, position);
+      return value && isSamePosition(value, record);
     });
     return due.find(({ request }) => request.qos === qos) ?? due[0];
   }
