@@ -41,6 +41,32 @@ it('tells apart keys that differ only in their length or last byte', () => {
   );
 });
 
+it.each([1, 1000, 20_000])(
+  'remembers %i keys in at most four slots each, whatever other memos hold',
+  (count) => {
+    const keys = Array.from({ length: count }, (_, at) => `t/${at}/state`);
+    const memo = memoOf();
+    // The first pass can be cut short by an overflow of the arena.
+    for (const each of [memoOf(), memo, memo]) visit(each, batchOf(keys));
+    expect(visit(memo, batchOf(keys))).toEqual(keys.map((_, at) => at));
+    expect(memo.slotCount).toBeLessThanOrEqual(Math.max(8, 4 * count));
+  },
+);
+
+it('remembers only a few of the keys that share a hash', () => {
+  const view = new DataView(new ArrayBuffer(8 * 100));
+  const memo = memoOf();
+  for (let at = 0; at < 100; at++) {
+    // The second word cancels the hash of the first.
+    const hash = Math.imul(8 ^ at, 0x9e3779b1);
+    view.setInt32(8 * at, at, true);
+    view.setInt32(8 * at + 4, hash ^ (hash >>> 15), true);
+    memo.setKey(at, view, 8 * at, 8, at);
+  }
+  const values = Array.from({ length: 100 }, (_, at) => memo.getKey(view, 8 * at, 8));
+  expect(values).toEqual(values.map((_, at) => (at < 16 ? at : -1)));
+});
+
 it.each(['header', 'attribute'] as const)('ignores a record with any %s', (extra) => {
   const memo = memoOf();
   visit(memo, batchOf(['t/1'], extra));
@@ -62,7 +88,7 @@ it('ignores the records that replaced rules can map', () => {
   expect(visit(memo, batchOf(['k', 'k', 'k']))).toEqual([-1, -1, 2]);
 });
 
-it("never returns another key's or memo's value while the table overflows", () => {
+it("never returns another key's or memo's value while the arena overflows", () => {
   const keys = Array.from({ length: 3000 }, (_, at) => `${at}`.padStart(250, 'x'));
   const memos = [memoOf(), memoOf(), memoOf()];
   let hits = 0;
