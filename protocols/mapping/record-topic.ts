@@ -48,10 +48,14 @@ export class RecordTopic {
     return this.#readKey(name, bytes, cursor.keyStart, cursor.keyEnd, cursor);
   }
 
-  /** Finds the topic of a record without headers and attributes, to which no replaced rule applies. */
-  readPlain(name: KafkaTopicName, bytes: Buffer, keyStart: number, keyEnd: number): this {
+  /**
+   * Finds the topic of a record without headers and attributes, to which no replaced rule applies.
+   * @param keyLength −1 for a null key
+   */
+  readPlain(name: KafkaTopicName, bytes: Buffer, keyStart: number, keyLength: number): this {
     this.copy = undefined;
-    return this.#readKey(name, bytes, keyStart, keyEnd, undefined);
+    if (keyLength < 0) return this.#readKey(name, bytes, -1, -1, undefined);
+    return this.#readKey(name, bytes, keyStart, keyStart + keyLength, undefined);
   }
 
   /** Finds the topic that a record would have if it were written now. */

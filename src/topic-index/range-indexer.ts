@@ -154,8 +154,7 @@ export class RangeIndexer {
 
   #mapAndAddPlain(offset: number, keyStart: number, keyLength: number, flags: number): void {
     const { bytes, view } = this.#cursor;
-    const start = keyLength < 0 ? -1 : keyStart;
-    const record = this.#record.readPlain(this.#name, bytes, start, keyLength < 0 ? -1 : start + keyLength);
+    const record = this.#record.readPlain(this.#name, bytes, keyStart, keyLength);
     const id = this.#register(record);
     this.#span.add(id, offset, 1, isWhole(record) ? flags | KIND.RULE_QOS : KIND.UNCERTAIN);
     if (isWhole(record)) this.#idsByKey.setKey(offset, view, keyStart, keyLength, id);

@@ -245,7 +245,6 @@ export class Indexer {
     cursor.reset(markCommittedOnly(range));
     while (cursor.nextBatch()) {
       while (!index.addBatch(source, cursor, fromOffset, RECORDS_PER_CHECK)) {
-        source.position = Math.max(fromOffset, cursor.offset + 1);
         source.batchEpoch = cursor.batchLeaderEpoch;
         yield;
       }

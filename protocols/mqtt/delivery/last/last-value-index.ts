@@ -6,6 +6,15 @@
 // A row outlasts its record if the topic has a retained message. That message is the topic's value if it is the copy of
 // the newest row's record. Otherwise the row shows that the message is outdated.
 
+import {
+  KEY_LENGTH,
+  KEY_START,
+  OFFSET_DELTA,
+  PLAIN_RECORD_FIELDS,
+  PlainRecords,
+  TIMESTAMP_DELTA,
+  VALUE_LENGTH,
+} from '../../../../storage/base/plain-records.ts';
 import { ATTRIBUTE, nameIs } from '../../../mapping/attribute-names.ts';
 import type { Mappings } from '../../../mapping/mappings.ts';
 import type { Predecessor } from '../../../mapping/own-history.ts';
@@ -26,6 +35,9 @@ const STEPS_PER_HIT = 16;
 const STEPS_PER_SLICE = 32_768;
 /** A timestamp further ahead than this comes from a wrong clock. */
 const CLOCK_SKEW_MS_MAX = 3_600_000;
+
+/** Safe to share, because it is used only synchronously. */
+const plainRecords = new PlainRecords();
 
 export interface IndexOptions {
   readonly mappings: Mappings;
@@ -99,31 +111,73 @@ export class LastValueIndex {
     return this.#sourceById.get(this.table.sourceOf(row));
   }
 
-  /** Indexes the next records of the cursor's batch from `fromOffset` on. Returns false if it stopped at `countMax`. */
+  /**
+   * Indexes the next records of the cursor's batch from `fromOffset` on, and advances the source's position. Returns false
+   * if it stopped after about `countMax`.
+   */
   addBatch(
     source: Source,
     cursor: RecordCursor,
     fromOffset: number,
     countMax = Number.POSITIVE_INFINITY,
   ): boolean {
-    const { table, cuts } = this;
     for (let count = 0; count < countMax; count++) {
       if (!cursor.nextRecord()) return true;
-      if (cursor.offset < fromOffset) continue;
+      const { offset } = cursor;
+      if (offset < fromOffset) continue;
       let row = source.rowsByKey.get(cursor);
-      if (row < 0) row = this.#findOrAdd(source, cursor);
-      if (row === 0) continue;
-      if (cuts.openCount > 0) cuts.beforeChange(table, row, source, cursor.offset);
-      if (cursor.valueEnd < 0) this.newTombstones++;
-      table.set(
-        row,
-        cursor.offset,
-        cursor.timestampMs,
-        cursor.valueEnd < 0 ? -1 : cursor.valueEnd - cursor.valueStart,
-        cursor.arrivalStamp,
-      );
+      if (row < 0) {
+        row = this.#findOrAdd(source, cursor, this.#record.read(cursor, source.name), offset);
+        if (row !== 0) source.rowsByKey.set(cursor, row);
+      }
+      if (row !== 0) {
+        const valueBytes = cursor.valueEnd < 0 ? -1 : cursor.valueEnd - cursor.valueStart;
+        if (valueBytes < 0) this.newTombstones++;
+        this.#set(source, row, offset, cursor.timestampMs, valueBytes, cursor.arrivalStamp);
+      }
+      source.position = offset + 1;
+      if (cursor.attributeCount === 0 && cursor.headerCount === 0 && source.rowsByKey.covers(offset))
+        count += this.#addPlainRecords(source, cursor);
     }
     return false;
+  }
+
+  /**
+   * Indexes the plain records that follow the cursor's record, and returns their count. That record must have no
+   * attributes, so that they share its stamp and its unknown user.
+   */
+  #addPlainRecords(source: Source, cursor: RecordCursor): number {
+    const { rowsByKey } = source;
+    const { view, offset: baseOffset, timestampMs: baseMs, arrivalStamp } = cursor;
+    const { entries } = plainRecords;
+    plainRecords.baseOffset = baseOffset;
+    plainRecords.baseTimestampMs = baseMs;
+    const count = cursor.nextPlainRecords(plainRecords);
+    let offset = baseOffset;
+    for (let at = 0; at < count * PLAIN_RECORD_FIELDS; at += PLAIN_RECORD_FIELDS) {
+      offset = baseOffset + entries[at + OFFSET_DELTA]!;
+      const keyStart = entries[at + KEY_START]!;
+      const keyLength = entries[at + KEY_LENGTH]!;
+      let row = rowsByKey.getKey(view, keyStart, keyLength);
+      if (row < 0) row = this.#findOrAddPlain(source, cursor, offset, keyStart, keyLength);
+      if (row === 0) continue;
+      const timestampMs = baseMs + entries[at + TIMESTAMP_DELTA]!;
+      this.#set(source, row, offset, timestampMs, entries[at + VALUE_LENGTH]!, arrivalStamp);
+    }
+    source.position = offset + 1;
+    return count;
+  }
+
+  #set(
+    source: Source,
+    row: number,
+    offset: number,
+    timestampMs: number,
+    valueBytes: number,
+    stamp: number,
+  ): void {
+    if (this.cuts.openCount > 0) this.cuts.beforeChange(this.table, row, source, offset);
+    this.table.set(row, offset, timestampMs, valueBytes, stamp);
   }
 
   /** Adds a stored row. @param reserveUser as {@link Reserve.userOf} returned it */
@@ -267,23 +321,32 @@ export class LastValueIndex {
     return isAhead === otherMs > limitMs ? timestampMs < otherMs : isAhead;
   }
 
-  /** Returns 0 if the record gets no row. */
-  #findOrAdd(source: Source, cursor: RecordCursor): number {
-    const record = this.#record.read(cursor, source.name);
-    const { bytes, start, end } = record;
-    let row = this.table.find(source.id, bytes, start, end);
-    if (row === 0 && !record.isImitation(record.text)) row = this.#add(source, cursor, bytes, start, end);
-    if (row !== 0) source.rowsByKey.set(cursor, row);
+  #findOrAddPlain(
+    source: Source,
+    cursor: RecordCursor,
+    offset: number,
+    keyStart: number,
+    keyLength: number,
+  ): number {
+    const record = this.#record.readPlain(source.name, cursor.bytes, keyStart, keyLength);
+    const row = this.#findOrAdd(source, cursor, record, offset);
+    if (row !== 0) source.rowsByKey.setKey(offset, cursor.view, keyStart, keyLength, row);
     return row;
   }
 
+  /** Returns 0 if the record gets no row. @param cursor has the record's attributes */
+  #findOrAdd(source: Source, cursor: RecordCursor, record: RecordTopic, offset: number): number {
+    const row = this.table.find(source.id, record.bytes, record.start, record.end);
+    return row !== 0 || record.isImitation(record.text) ? row : this.#add(source, cursor, record, offset);
+  }
+
   /** Returns 0 if there is no room for the topic. */
-  #add(source: Source, cursor: RecordCursor, bytes: Buffer, start: number, end: number): number {
+  #add(source: Source, cursor: RecordCursor, { bytes, start, end }: RecordTopic, offset: number): number {
     const freeBytes = this.bytesMax - this.bytes;
     const needsReserve = freeBytes - rowBytes(end - start) < this.reserve.bytesMax;
     const user = needsReserve ? this.#userOf(cursor) : undefined;
     if (user !== undefined && !this.reserve.admits(bytes.subarray(start, end), user, freeBytes)) {
-      source.omittedEnd = cursor.offset + 1;
+      source.omittedEnd = offset + 1;
       return 0;
     }
     const row = this.table.add(source.id, bytes, start, end);
