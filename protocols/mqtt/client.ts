@@ -2,6 +2,7 @@
 
 import type { FairShare } from '../../storage/base/fair-share.ts';
 import type { LazyMap } from '../../storage/base/lazy-map.ts';
+import type { ReleasingMap } from '../../storage/base/releasing-map.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Hub } from '../port/index.ts';
@@ -72,7 +73,7 @@ export interface Context {
   readonly waitingMemory: FairShare;
   readonly budgets: BufferBudgets;
   /** Connected clients by client identifier. */
-  readonly clients: Map<string, Client>;
+  readonly clients: ReleasingMap<string, Client>;
   readonly sessions: Sessions;
   /** By the client identifier of each bridge's local session. */
   readonly forwarders: Map<string, Forwarder>;

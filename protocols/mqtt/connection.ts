@@ -9,6 +9,7 @@ import type { ConnectionSlot } from '../net/connection-slots.ts';
 import { readChunks } from '../net/direct-reads.ts';
 import { endStream } from '../net/end-stream.ts';
 import { noteWindow } from '../net/packet-slices.ts';
+import { releaseStream } from '../net/release-stream.ts';
 import type { ClientStream } from '../net/socket-source.ts';
 import { adaptTcpKeepalive } from '../net/tcp-keepalive.ts';
 import type { Timer } from '../port/index.ts';
@@ -87,10 +88,14 @@ const CLIENT_DISCONNECT: Cause = { reason: 'client-disconnect' };
 const CONNECTION_LOST: Cause = { reason: 'connection-lost' };
 const HUB_SHUTDOWN: Cause = { reason: 'hub-shutdown' };
 
+let connectionCount = 0;
+
 /** In the `ending` state, the final packet is being sent and input is discarded. */
 type State = 'awaiting-connect' | 'connected' | 'draining' | 'ending' | 'closed';
 
 export class Connection implements Client, AuthChannel, HandshakeHost, KeepAliveHost, SlowSender {
+  /** Unique in the process. */
+  readonly id = ++connectionCount;
   readonly context: Context;
   /** Both are set by {@link accept}. */
   session: Session | undefined;
@@ -866,11 +871,13 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   #leave(): void {
     this.#depart(() => this.#endSession());
     const departure = this.#departure;
-    this.#departure = () => {
+    // V8 allocates a function literal that is assigned to a property in the old generation. It would retain the connection.
+    const leave = (): void => {
       departure?.();
       this.#release();
     };
-    if (departure === undefined) this.finishDeparture();
+    if (departure === undefined) leave();
+    else this.#departure = leave;
   }
 
   #release(): void {
@@ -882,6 +889,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.#discardInput();
     this.#input.reportLosses(this.#cause);
     this.buffers.close();
+    releaseStream(this.#socket);
     this.#host.onClosed(this, this.#user);
   }
 

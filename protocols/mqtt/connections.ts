@@ -1,6 +1,7 @@
 // The open connections of the MQTT front end, and their shared output buffers.
 import type { Clock } from '../../storage/base/environment.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
+import { ReleasingMap } from '../../storage/base/releasing-map.ts';
 import { timers } from '../../storage/base/timers.ts';
 import type { AffectedClients } from '../port/index.ts';
 import type { Context } from './client.ts';
@@ -20,7 +21,7 @@ export class Connections implements ConnectionHost {
   readonly buffers: OutputBuffers;
   // Flushing after the event loop's I/O phase coalesces output into one write per client.
   readonly flushQueue = new FlushQueue((flush) => timers.setImmediate(flush));
-  readonly #open = new Set<Connection>();
+  readonly #open = new ReleasingMap<number, Connection>();
   /** Most users of a fleet have one connection, which is stored without a set. */
   readonly #byUser = new Map<string, Connection | Set<Connection>>();
   readonly #closeListeners = new Set<(connection: Connection) => void>();
@@ -37,32 +38,32 @@ export class Connections implements ConnectionHost {
 
   serve(context: Context, incoming: IncomingStream): Connection {
     const connection = new Connection(incoming, context, this);
-    this.#open.add(connection);
+    this.#open.set(connection.id, connection);
     return connection;
   }
 
   /** A connection can occur twice. */
   *select(clients: AffectedClients): Generator<Connection, void> {
-    if (clients === 'all') return yield* this.#open;
+    if (clients === 'all') return yield* this;
     for (const user of clients.users) {
       const own = this.#byUser.get(user) ?? [];
       yield* own instanceof Connection ? [own] : own;
     }
     if (clients.idPrefixes.length === 0) return;
-    for (const connection of this.#open)
+    for (const connection of this)
       if (clients.idPrefixes.some((prefix) => connection.authentication.clientId.startsWith(prefix)))
         yield connection;
   }
 
   onIdentified(connection: Connection, user: string): void {
-    if (!this.#open.has(connection)) return;
+    if (!this.#open.has(connection.id)) return;
     const own = this.#byUser.get(user);
     if (own instanceof Set) own.add(connection);
     else this.#byUser.set(user, own === undefined ? connection : new Set([own, connection]));
   }
 
   onClosed(connection: Connection, user: string | undefined): void {
-    this.#open.delete(connection);
+    this.#open.delete(connection.id);
     if (user !== undefined) {
       const own = this.#byUser.get(user);
       if (own === connection || (own instanceof Set && own.delete(connection) && own.size === 0))
@@ -73,7 +74,7 @@ export class Connections implements ConnectionHost {
 
   /** Drains or destroys all connections. Resolves when they have closed and their sessions are detached. */
   async endAll(how: 'drain' | 'destroy', onProgress?: () => void): Promise<void> {
-    const connections = [...this.#open];
+    const connections = [...this];
     const closed = this.#whenClosed(connections, onProgress);
     for (const [index, connection] of connections.entries()) {
       if (index > 0 && index % this.#endsPerTurn === 0) await nextTurn();
@@ -86,7 +87,7 @@ export class Connections implements ConnectionHost {
 
   /** Drains a listener's connections in one turn, because a node that has halted must serve no further packet. */
   drainListener(name: string): Promise<void> {
-    const connections = [...this.#open].filter(({ listener }) => listener === name);
+    const connections = [...this].filter(({ listener }) => listener === name);
     const closed = this.#whenClosed(connections);
     for (const connection of connections) connection.drain();
     return closed;

@@ -3,6 +3,7 @@
 import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { FairShare } from '../../storage/base/fair-share.ts';
+import { ReleasingMap } from '../../storage/base/releasing-map.ts';
 import { mappingOf } from '../mapping/hub-mapping.ts';
 import { RedirectBackfill } from '../mapping/redirect-backfill.ts';
 import { AddressCounts } from '../net/address-counts.ts';
@@ -382,7 +383,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       followBytesMax: options.followBytesMax,
       qos0LagMaxMs: () => options.qos0LagMaxMs,
     });
-    const clients = new Map<string, Client>();
+    const clients = new ReleasingMap<string, Client>();
     const catchUpReader = createReader();
     const deviceClocks = new DeviceClocks(hub.clock);
     const willContext = { hub, routes, retained, counters, deviceClocks, hooks: this.#hooks };

@@ -22,6 +22,7 @@ import {
 } from './connection-slots.ts';
 import { type FailureCause, HandshakeFailures } from './handshake-failures.ts';
 import { ListeningPorts } from './listening-ports.ts';
+import { ignoreError } from './release-stream.ts';
 import { invalidatesConnections } from './security-change.ts';
 import { FLEET_SOCKETS } from './shared-port.ts';
 import { type BufferedSocket, inodeOf, type KernelQueues, SOCKET_MEMORY } from './socket-memory.ts';
@@ -523,6 +524,3 @@ function sourceOf({ tls }: ListenerOptions, { source, hasTakeovers }: ListenerHa
   if (source !== undefined && (tls !== undefined || !source.isTlsOnly)) return source;
   return hasTakeovers ? FLEET_SOCKETS : LOCAL_SOCKETS;
 }
-
-/** A socket destroys itself on error, but an `error` event without a handler would end the process. */
-function ignoreError(): void {}

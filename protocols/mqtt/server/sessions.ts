@@ -119,7 +119,7 @@ export interface SessionClient {
 
 export interface SessionsOptions extends RestoreOptions {
   /** Connected clients by client identifier. */
-  readonly clients: ReadonlyMap<string, SessionClient>;
+  readonly clients: Pick<ReadonlyMap<string, SessionClient>, 'get' | 'has'>;
   readonly devices: Devices;
   readonly counters: MqttCounters;
   readonly ended: EndedSessions;

@@ -44,7 +44,7 @@ export interface MemberContext {
   readonly dispatchers: Dispatchers;
   readonly counters: MqttCounters;
   /** Connected clients by client identifier. */
-  readonly clients: ReadonlyMap<string, { fail(error: unknown): void }>;
+  readonly clients: Pick<ReadonlyMap<string, { fail(error: unknown): void }>, 'get'>;
 }
 
 /** The jobs of all queues on one connection. The client receives them in one order, and may work in that order. */
