@@ -2,7 +2,7 @@
 import type { DeviceRole, DeviceTemplates, HubSettings } from '../port/index.ts';
 import { intersects, type Pattern } from './pattern.ts';
 import { coversFilter, filterPattern } from './reach.ts';
-import { isTopicName, matchesFilter, matchesLevels } from './topic-filter.ts';
+import { isTopicName, matchesAny, matchesLevels } from './topic-filter.ts';
 
 export const NAME_LEVEL = '{user}';
 
@@ -103,7 +103,7 @@ export class DeviceTopics {
     const afterStart = filters.map((filter) => filter.replace(/\/[+#].*/, ''));
     return [...afterName, ...afterStart]
       .map((start) => `${start}/${subtopic}`)
-      .find((topic) => isTopicName(topic) && filters.some((filter) => matchesFilter(filter, topic)));
+      .find((topic) => isTopicName(topic) && matchesAny(filters, topic));
   }
 }
 

@@ -3,7 +3,7 @@
 import type { Owner } from '../access/owners.ts';
 import type { Hub } from '../port/index.ts';
 import { deviceTopicsOf } from './device-topics.ts';
-import { matchesFilter } from './topic-filter.ts';
+import { matchesAny } from './topic-filter.ts';
 
 export interface RecordTimes {
   /** The arrival stamp; 0 if the record has none. */
@@ -32,7 +32,7 @@ export function predecessorOf(hub: Hub, user: Owner): Predecessor | undefined {
   const filters = deviceTopicsOf(hub.settings).ownFilters(user);
   return {
     filters,
-    hasTopic: (topic) => filters.some((filter) => matchesFilter(filter, topic)),
+    hasTopic: (topic) => matchesAny(filters, topic),
     hasTime: (record) => storedAtMs(hub, record) < startMs,
   };
 }

@@ -79,6 +79,10 @@ export function matchesFilter(filter: string, topic: string): boolean {
   return matchesLevels(filter, levelsOf(topic));
 }
 
+export function matchesAny(filters: readonly string[], topic: string): boolean {
+  return filters.some((filter) => matchesFilter(filter, topic));
+}
+
 let latest: { readonly topic: string; readonly levels: readonly string[] } = { topic: '', levels: [''] };
 
 /** Remembers the latest topic, because a fan-out tests it against the filters of every recipient. */

@@ -392,7 +392,8 @@ class ListeningFrontEnd implements MqttFrontEnd {
       (await sessions.peek(name))?.hasUsedName === true;
     const outcomes = new Outcomes(hub, counters, options, usesName);
     if (options.keptLifetimeMs === undefined) await hub.commandCutoffs.noteUpgrade();
-    const forecasts = new Forecasts({ hub, queues: dispatchers.queues, retained }, options);
+    const commandLog = { hub, settings: options, queues: dispatchers.queues, retained };
+    const forecasts = new Forecasts(commandLog);
     const ended = new EndedSessions({
       hub,
       forecasts,
@@ -411,7 +412,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       },
       onProgress: () => this.#onStopProgress?.(),
       ended,
-      commands: new StoredQueues({ hub, dispatchers, ended, retained, oversized, expiredByDefault }, options),
+      commands: new StoredQueues({ ...commandLog, dispatchers, ended, oversized, expiredByDefault }),
       forgetRetained: (clientId) => void retained.pending.take(clientId),
       hub,
       clients,

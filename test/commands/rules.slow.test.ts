@@ -2,7 +2,12 @@
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
 import { unretainedOf } from '../../protocols/mqtt/delivery/retained/unretained-commands.ts';
-import { OWN_TOPICS_MAX, SHARED_TOPICS_MAX } from '../../protocols/mqtt/fleet/commands/look-ahead.ts';
+import { Backlog } from '../../protocols/mqtt/fleet/commands/backlog.ts';
+import {
+  OWN_TOPICS_MAX,
+  SHARED_TOPICS_MAX,
+  TAIL_ONLY_MIN,
+} from '../../protocols/mqtt/fleet/commands/look-ahead.ts';
 import { Semaphore } from '../../storage/base/semaphore.ts';
 import { crashImageOf, expectCommands, Fleet, POLL, startFleet, tomlOf } from '../end-to-end/added-fleet.ts';
 import { SkippingClock } from '../helpers/clocks.ts';
@@ -141,6 +146,33 @@ describe.each(['link', 'crash'])('a %s that ends a catch-up', (cause) => {
     expect(await wakeUp(fleet, 'gw')).toEqual([]);
   });
 
+  test.each([TAIL_ONLY_MIN - 10, 2 * TAIL_ONLY_MIN])(
+    'ends each topic of a stream of %i',
+    SLOW,
+    async (count) => {
+      const before = await start(LAYOUT, 'gw');
+      await send(before, 'gw/level', 'first');
+      await send(before, 'gw/early', ['ON', 'DIM', 'OFF']);
+      await send(before, 'gw/door', 'open');
+      await send(before, 'gw/level', numbers(count));
+      await send(before, 'gw/level', 'last', { qos: 0 });
+      await send(before, 'gw/light', ['dim', 'bright']);
+      const device = await wakeSlowly(before, 'gw');
+      await expectCommands(device, 'first', 'ON');
+      await device.expect('publish');
+      expect(await wakeUp(await interrupt(before, device, HOUR), 'gw')).toEqual(['OFF', 'last']);
+    },
+  );
+
+  test('ends a topic whose later commands were found only in the tail', SLOW, async () => {
+    const before = await start(LAYOUT, 'gw');
+    await send(before, 'gw/level', numbers(2 * TAIL_ONLY_MIN));
+    const device = await wakeSlowly(before, 'gw');
+    await expectCommands(device, '0');
+    await device.expect('publish');
+    expect(await wakeUp(await interrupt(before, device, HOUR), 'gw')).toEqual([`${2 * TAIL_ONLY_MIN - 1}`]);
+  });
+
   test('still sends a later command that arrived during the catch-up', async () => {
     const before = await start(LAYOUT, 'gw');
     await send(before, 'gw/first', 'first');
@@ -201,6 +233,19 @@ test.each([1100, 2100])(
     expect(await wakeUp(fleet, 'gw')).toEqual([...Array(count).fill('request'), 'first', '19999']);
   },
 );
+
+test.each([
+  [TAIL_ONLY_MIN, TAIL_ONLY_MIN],
+  [2 * TAIL_ONLY_MIN, TAIL_ONLY_MIN / 4],
+])('the first of %i commands on a topic waits for a read of %i', async (count, readCount) => {
+  const fleet = await start(DEFAULT, 'gw');
+  await send(fleet, 'gw/level', numbers(count));
+  const additions = spyOn(Backlog.prototype, 'add');
+  const device = await wakeSlowly(fleet, 'gw');
+  await expectCommands(device, '0');
+  expect(additions).toHaveBeenCalledTimes(readCount);
+  expect(await drain(fleet, device, 'gw')).toEqual(numbers(count - 1, 1));
+});
 
 /** Takes the rest of the node's memory for topics, and lets another backlog ask for it. Resolves once it has some. */
 async function compete(fleet: Fleet, memory: Semaphore) {

@@ -1,7 +1,7 @@
 // Applies the lifetimes of waiting commands to the status of one command.
 import type { CommandLifetimes } from '../../port/devices.ts';
 import type { Context } from '../client.ts';
-import { queuedByMqtt } from '../fleet/commands/forecast.ts';
+import { isQueuedByMqtt } from '../fleet/commands/forecast.ts';
 
 export function commandLifetimes({ forecasts, sessions, dispatchers }: Context): CommandLifetimes {
   return {
@@ -11,7 +11,7 @@ export function commandLifetimes({ forecasts, sessions, dispatchers }: Context):
       const queuedMs = lifetime.durationMs(command.stamp, true);
       if (queuedMs <= keptMs || clientId === undefined) return Math.max(keptMs, queuedMs);
       const stored = await sessions.peek(clientId).catch(() => undefined);
-      return stored === undefined || queuedByMqtt(stored)({ ...command, qos: 1 }) ? queuedMs : keptMs;
+      return stored === undefined || isQueuedByMqtt(stored, command, command.topic) ? queuedMs : keptMs;
     },
 
     keptMs: ({ stamp }) => forecasts.lifetime.durationMs(stamp, false),

@@ -3,7 +3,7 @@
 
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { deviceTopicsOf } from '../../mapping/device-topics.ts';
-import { matchesFilter } from '../../mapping/topic-filter.ts';
+import { matchesAny } from '../../mapping/topic-filter.ts';
 import { offsetBefore } from '../../records/lag.ts';
 import type { Context } from '../client.ts';
 import type { QueuedMessage } from '../delivery/backlog/queues.ts';
@@ -59,12 +59,12 @@ export class MissedCommands {
     let broadcastMs: number | undefined;
     const visit = ({ mqttTopic, origin }: QueuedMessage): boolean => {
       const atMs = arrivalMs(hub, origin);
-      if (topics.templates.broadcasts.some((filter) => matchesFilter(filter, mqttTopic))) broadcastMs = atMs;
+      if (matchesAny(topics.templates.broadcasts, mqttTopic)) broadcastMs = atMs;
       for (const name of mqttTopic.split('/')) {
         const isTarget =
           this.#lacksSession(name) &&
           !origin.message.isFrom(Buffer.from(name)) &&
-          topics.filters('commands', name).some((filter) => matchesFilter(filter, mqttTopic));
+          matchesAny(topics.filters('commands', name), mqttTopic);
         if (isTarget) this.#noteIfOffline(name, atMs);
       }
       return true;

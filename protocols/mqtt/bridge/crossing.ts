@@ -1,6 +1,6 @@
 // One direction of a bridge: selects and renames messages, breaks loops, and counts the outcomes.
 import { VIA_PROPERTY } from '../../mapping/bridge-names.ts';
-import { matchesFilter } from '../../mapping/topic-filter.ts';
+import { matchesAny, matchesFilter } from '../../mapping/topic-filter.ts';
 import type { BridgeDirection, BridgeOptions, Hub, MessageProblem } from '../../port/index.ts';
 import { PROPERTY } from '../wire/packets/properties.ts';
 import { loopMarkers } from './identity.ts';
@@ -48,10 +48,7 @@ export class Crossing {
   translate(message: Message): Message | undefined {
     const topic = this.targetTopic(message.topic);
     // A session can hold messages for filters that are no longer configured, and "prefix/#" also matches "prefix".
-    if (
-      !message.topic.startsWith(this.#sourcePrefix) ||
-      !this.filters.some((filter) => matchesFilter(filter, message.topic))
-    ) {
+    if (!message.topic.startsWith(this.#sourcePrefix) || !matchesAny(this.filters, message.topic)) {
       this.dropped.unmatched++;
       return undefined;
     }

@@ -1,6 +1,6 @@
 // Reads a sink's records from the log, with its filters and its decoding.
 
-import { matchesFilter } from '../../../protocols/mapping/topic-filter.ts';
+import { matchesAny } from '../../../protocols/mapping/topic-filter.ts';
 import type {
   Hub,
   Partition,
@@ -86,7 +86,7 @@ export class RecordReader {
     if (mqttFilters.length === 0) return this.#withKeyTopic(recordOf(cursor), cursor, source);
     const { topic, partition } = source;
     const mqttTopic = this.#hub.mapping.topicOf(cursor, topic, partition).messageTopic;
-    const matches = (name: string): boolean => mqttFilters.some((filter) => matchesFilter(filter, name));
+    const matches = (name: string): boolean => matchesAny(mqttFilters, name);
     // Subscribers here receive a record from another hub's sink under this topic's name, not the device's.
     const record = cursor.headerCount > 0 ? recordOf(cursor) : undefined;
     if (record?.mqttTopic !== undefined && originsOf(record, topic).length > 0)

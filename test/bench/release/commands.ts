@@ -13,6 +13,7 @@ interface CommandLoad {
   /** The commands take these values in turn. */
   readonly qos: readonly Outgoing['qos'][];
   /** The commands are published before the device connects, and only their delivery is measured. */
+  readonly topics?: number;
   readonly isBacklog?: boolean;
 }
 
@@ -20,6 +21,7 @@ export const COMMAND_LOADS: readonly CommandLoad[] = [
   { name: '30,000 live, alternating QoS 1 and 0', count: 30_000, qos: [1, 0] },
   { name: '20,000 live at QoS 0', count: 20_000, qos: [0] },
   { name: 'A backlog of 20,000', count: 20_000, qos: [1], isBacklog: true },
+  { name: 'A backlog of 20,000 on 2,000 topics', count: 20_000, qos: [1], isBacklog: true, topics: 2000 },
 ];
 
 /** Runs the load on a new hub of each program, at the same time and on one core. Returns their microseconds per command. */
@@ -41,9 +43,10 @@ function withHubs<Result>(
 }
 
 /** Returns the measured part of the load. */
-async function prepare({ count, qos, isBacklog }: CommandLoad, hub: HubBroker) {
+async function prepare({ count, qos, isBacklog, topics }: CommandLoad, hub: HubBroker) {
   const commands = Array.from({ length: count }, (_, index): Outgoing => {
-    return { topic: TOPIC, payload: `${index}`, qos: qos[index % qos.length]!, retain: false };
+    const topic = topics ? `${TOPIC}/${index % topics}` : TOPIC;
+    return { topic, payload: `${index}`, qos: qos[index % qos.length]!, retain: false };
   });
   const login = await hub.addClient(DEVICE, true);
   const backend = await Client.connect(hub, 4, hub.backend);
@@ -51,7 +54,7 @@ async function prepare({ count, qos, isBacklog }: CommandLoad, hub: HubBroker) {
   const device = await Client.connect(hub, 4, { ...login, clean: true });
   return async (): Promise<number> => {
     const before = cpuMicroseconds(hub.pid);
-    device.subscribe([{ topic: TOPIC, qos: 1 }]);
+    device.subscribe([{ topic: topics ? `${TOPIC}/#` : TOPIC, qos: 1 }]);
     await device.awaitResponses();
     if (!isBacklog) await backend.publish(commands);
     await device.awaitMessages(count);

@@ -52,8 +52,8 @@ export class Matcher {
   #uncheckedSteps = 0;
   /** The next offset at which a subscription starts in the partition being read; −1 until it is needed. */
   #nextStart = -1;
-  /** The result of the last scan, which holds for the topic's further records before `#nextStart`. */
-  #scannedTopic: string | undefined;
+  /** The last scan holds before `#nextStart`, for its topic, or for all topics that share a delivery in the tree. */
+  #scannedFor: string | Delivery<unknown> | undefined;
   #scanned: Delivery<unknown> | undefined;
   #treeVersion = -1;
   #ownMatchesLeft = 0;
@@ -99,16 +99,18 @@ export class Matcher {
       );
     }
     const session = this.#session;
+    let key: string | Delivery<unknown> = match.topic;
     if (this.#ownMatchesLeft > 0) this.#ownMatchesLeft--;
     else if (session !== undefined && match.deferred?.has(session) !== true) {
       const delivery = findDelivery(match.deliveries, session);
       if (!delivery || this.#nextStartAfter(source, offset) === NO_START) return delivery;
+      key = delivery;
     }
     this.#nextStartAfter(source, offset);
-    if (match.topic !== this.#scannedTopic) {
+    if (key !== this.#scannedFor) {
       if (!this.#mayScan(scanSteps(this.#subscriber, match.topic))) return 'costly';
       this.#scanned = this.#scan(match.topic, source, offset);
-      this.#scannedTopic = match.topic;
+      this.#scannedFor = key;
     }
     return this.#scanned;
   }
@@ -135,7 +137,7 @@ export class Matcher {
   /** Forgets the last scan if a subscription may have started since. */
   #nextStartAfter(source: LogSource, offset: number): number {
     if (offset < this.#nextStart) return this.#nextStart;
-    this.#scannedTopic = undefined;
+    this.#scannedFor = undefined;
     this.#nextStart = NO_START;
     for (const { starts } of this.#subscriber.subscriptions.values()) {
       const start = starts.get(source) ?? 0;

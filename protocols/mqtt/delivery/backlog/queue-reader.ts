@@ -487,6 +487,7 @@ export class QueueReader {
       this.#isStamped = stamp > 0;
       if (isPreceded(cursor, stamp, stampMax)) return 'preceded';
       record.read(match);
+      record.message.topicName = match.topic;
       record.isReplay = offset < cursor.replayEnd;
       record.wasOffline = offset < cursor.offlineEnd;
       return this.#present(cursor, record, match.topic, delivery);

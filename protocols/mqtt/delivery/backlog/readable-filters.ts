@@ -1,6 +1,6 @@
 // Narrows a subscriber's wildcard filters by its allow rules. The devices of a fleet often share one wide filter, and the
 // rules give each its own branch. The messages of the other branches are then no part of its queue.
-import { isShared, isTopicName, matchesFilter } from '../../../mapping/topic-filter.ts';
+import { isShared, isTopicName, matchesAny, matchesFilter } from '../../../mapping/topic-filter.ts';
 import type { ReadableParts } from '../../../port/index.ts';
 
 /** Bounds the work for each denied message, and for each Kafka topic of a queue. */
@@ -33,7 +33,7 @@ export function isForOthers(
     if (isShared(filter) || !matchesFilter(filter, mqttTopic)) continue;
     const parts = narrowFilter(subscriber, filter, kafkaTopic);
     if (parts === undefined) return false;
-    if (!parts.isByDevice && parts.filters.some((part) => matchesFilter(part, mqttTopic))) return false;
+    if (!parts.isByDevice && matchesAny(parts.filters, mqttTopic)) return false;
     isExcluded = true;
   }
   return isExcluded;

@@ -191,6 +191,13 @@ export class EndedSessions {
     return { receipts, finished: receipts.then(dropOthers) };
   }
 
+  /** Like {@link dropUnsubscribed}, for held commands. Resolves once they have their receipts. */
+  dropHeld(session: Session, held: readonly HeldCommand[]): Promise<void> {
+    const queue = this.#options.queues.ofStored(session.clientId, { subscriptions: [], cursors: [] });
+    const backlog = { queue, unacknowledged: [], held, replayEnds: undefined, isCurrent: true };
+    return this.dropUnsubscribed(session, backlog).receipts;
+  }
+
   /** Undefined if there is no session. Rejects if it cannot be read. */
   async readBacklog(store: SessionStore, clientId: string): Promise<Backlog | undefined> {
     const { hub, queues, forecasts } = this.#options;

@@ -7,7 +7,7 @@ import { Session } from '../../sessions/live/session.ts';
 import type { CursorChanges } from '../../sessions/state-records/cursor-changes.ts';
 import type { LogPosition } from '../../sessions/state-records/log-positions.ts';
 import type { Delivery } from '../../sessions/subscriptions/deliveries.ts';
-import type { LogSource, Origin } from '../../sessions/subscriptions/log-source.ts';
+import { type LogSource, type Origin, originAt } from '../../sessions/subscriptions/log-source.ts';
 import type { MessageView } from '../../wire/records/message-view.ts';
 import type { RecordReader } from '../backlog/record-reader.ts';
 import { verdictOf } from '../backlog/rule.ts';
@@ -238,7 +238,7 @@ export class SharedGroup extends Session implements LeaseOwner {
     if (source === undefined || range === undefined || range.refused !== undefined) {
       // The record was removed by retention or topic deletion.
       hub.log.warn('mqtt-exchange-lost', { clientId: this.clientId, ...position });
-      this.dropRange('retention', { source: position, sourceOffset: position.offset }, 1);
+      this.dropRange('retention', originAt(position), 1);
       return true;
     }
     reader.open(range);

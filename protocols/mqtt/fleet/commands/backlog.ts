@@ -4,23 +4,19 @@ import type { Partition } from '../../../port/index.ts';
 import {
   type Queue,
   type QueuedMessage,
-  type Queues,
   type StoredQueue,
   selectSendable,
 } from '../../delivery/backlog/queues.ts';
-import type { RetainedMessages } from '../../delivery/retained/retained-messages.ts';
 import type { CommandScope } from '../../sessions/live/command-listener.ts';
 import type { LogPosition } from '../../sessions/state-records/log-positions.ts';
 import { byPosition } from '../../sessions/state-records/stamped-position.ts';
 import { preparedSubscription } from './command-filters.ts';
-import { currentCommandOf, type RetainedHost, refreshRetained } from './retained-commands.ts';
+import type { LogHost } from './context.ts';
+import type { OwedTopics } from './owed-topics.ts';
+import { currentCommandOf, refreshRetained } from './retained-commands.ts';
 import { type Command, extendEnd, type TopicEnd } from './rules.ts';
 
 const NODES_PER_CHECK = 256;
-
-export interface BacklogHost extends RetainedHost {
-  readonly queues: Queues;
-}
 
 export interface BacklogSource extends Pick<StoredQueue, 'subscriptions' | 'cursors' | 'owner'> {
   readonly clientId: string;
@@ -29,9 +25,8 @@ export interface BacklogSource extends Pick<StoredQueue, 'subscriptions' | 'curs
   readonly kept: CommandScope | undefined;
   /** The unfinished messages behind the cursors. */
   readonly passed: readonly LogPosition[];
-  readonly owed: { readonly size: number; has(topic: string): boolean; add(topic: string): void };
-  /** See `owedTopicsOf`. The read adds those that are owed. */
-  readonly possiblyOwed: ReadonlyMap<string, number> | undefined;
+  /** The read adds those of the possible topics that are owed. */
+  readonly owed: OwedTopics;
 }
 
 export interface TopicState extends TopicEnd {
@@ -58,22 +53,21 @@ export class Backlog {
   }
 
   /** Continues behind {@link ends}. Returns false if it was stopped, or could not read everything. Never rejects. */
-  read(host: BacklogHost, source: BacklogSource, visitor: Visitor): Promise<boolean> {
+  read(host: LogHost, source: BacklogSource, visitor: Visitor): Promise<boolean> {
     return this.#read(host, source, visitor).catch((error: unknown) => {
       host.hub.log.warn('mqtt-queue-not-read', { clientId: source.clientId, error });
       return false;
     });
   }
 
-  async #read(host: BacklogHost, source: BacklogSource, visitor: Visitor): Promise<boolean> {
-    const { queues, retained } = host;
-    const { commands, kept, owed, possiblyOwed } = source;
-    const queue = this.#queueOf(queues, source);
-    const filters = [...queue.subscriber.subscriptions.keys()];
+  async #read(host: LogHost, source: BacklogSource, visitor: Visitor): Promise<boolean> {
+    const { queues } = host;
+    const { commands, kept, owed } = source;
+    const queue = this.#queueOf(host, source);
     let isRefreshed = false;
     let isStopped = false;
     const refresh = async () => {
-      if (!isRefreshed) await refreshRetained(host, filters);
+      if (!isRefreshed) await refreshRetained(host, queue.subscriber);
       isRefreshed = true;
     };
     const note = (item: QueuedMessage, isPassed: boolean): boolean | Promise<boolean> => {
@@ -81,7 +75,7 @@ export class Backlog {
       if (message.retain && !isRefreshed) return refresh().then(() => note(item, isPassed));
       if (kept !== undefined && message.isFrom(queue.subscriber.clientIdBytes)) return true;
       if (isPassed && !commands.includes(message)) return true;
-      if (message.remainingMs > 0 && origin.stamp <= (possiblyOwed?.get(topic) ?? -1)) owed.add(topic);
+      if (message.remainingMs > 0 && origin.stamp <= (owed.possible?.get(topic) ?? -1)) owed.add(topic);
       if (!isPassed && message.qos === 0) {
         const mayWait = message.retain || this.topics.has(topic) || owed.has(topic);
         if (!mayWait || !kept?.includes(message)) return true;
@@ -96,24 +90,21 @@ export class Backlog {
     if (isStopped) return false;
     // A controller may publish at QoS 0 each second, so those commands are read only if one of them could wait.
     if (kept === undefined || (await queues.countOfflineQos0(queue)) === 0) return hasPassed && isRead;
-    if (this.topics.size + owed.size === 0 && possiblyOwed === undefined) {
+    if (this.topics.size === 0 && owed.isEmpty) {
       await refresh();
-      if (!(await hasRetained(retained, filters, queue))) return hasPassed && isRead;
+      if (!(await hasRetained(host, queue))) return hasPassed && isRead;
     }
     return (await queues.visit(queue, (item) => note(item, false))) && hasPassed;
   }
 
-  #queueOf(queues: Queues, { clientId, commands, owner, ...stored }: BacklogSource): Queue {
-    const subscriptions = stored.subscriptions.flatMap(({ filter, starts }) =>
-      commands.partsOf(filter).map((part) => preparedSubscription(part, starts)),
+  #queueOf({ queues }: LogHost, source: BacklogSource): Queue {
+    const subscriptions = source.subscriptions.flatMap(({ filter, starts }) =>
+      source.commands.partsOf(filter).map((part) => preparedSubscription(part, starts)),
     );
     // Of two equal filters, the queue keeps the later one, which must then have the earlier start.
     subscriptions.sort((left, right) => right.starts.length - left.starts.length);
-    const { subscriber, cursors } = queues.ofStored(
-      clientId,
-      { subscriptions, cursors: stored.cursors },
-      owner,
-    );
+    const stored = { subscriptions, cursors: source.cursors, owner: source.owner };
+    const { subscriber, cursors } = queues.ofStored(source.clientId, stored);
     for (const cursor of cursors) {
       const { partition } = cursor.source;
       cursor.offset = Math.max(cursor.offset, this.ends.get(partition) ?? 0);
@@ -123,13 +114,9 @@ export class Backlog {
   }
 }
 
-async function hasRetained(retained: RetainedMessages, filters: string[], queue: Queue): Promise<boolean> {
-  for (const filter of filters)
-    for (
-      const walk = retained.walk(filter);
-      !walk.ended;
-      await yieldIfDue('retained', queue.subscriber.owner)
-    )
+async function hasRetained({ retained }: LogHost, { subscriber }: Queue): Promise<boolean> {
+  for (const filter of subscriber.subscriptions.keys())
+    for (const walk = retained.walk(filter); !walk.ended; await yieldIfDue('retained', subscriber.owner))
       if (walk.next(NODES_PER_CHECK)?.entry !== undefined) return true;
   return false;
 }

@@ -4,12 +4,13 @@ import { isDeleted } from '../../../access/principals.ts';
 import { deviceTopicsOf } from '../../../mapping/device-topics.ts';
 import { filterOf, intersection } from '../../../mapping/pattern.ts';
 import { filterPattern } from '../../../mapping/reach.ts';
-import { matchesFilter } from '../../../mapping/topic-filter.ts';
+import { matchesAny } from '../../../mapping/topic-filter.ts';
 import type { Hub, Principal } from '../../../port/index.ts';
 import type { MqttOptions } from '../../options.ts';
 import { isAddedDevice } from '../../sessions/live/added-device.ts';
-import type { LogPosition } from '../../sessions/state-records/log-positions.ts';
 import type { StoredSubscription } from '../../sessions/state-records/subscription-record.ts';
+
+type Starts = StoredSubscription['starts'];
 
 /** Further filters of a device do not outlast its session. They fit into one subscription record. */
 export const QUEUE_FILTERS_MAX = 64;
@@ -49,42 +50,23 @@ export function allCommandTopics({ settings }: Hub): CommandTopics {
 }
 
 /** Whether `mqtt.keep_commands` applies to a session of this user. */
-export function keepsCommands(
-  hub: Hub,
-  { keepCommands }: Pick<MqttOptions, 'keepCommands'>,
-  clientId: string,
-  user: Principal | undefined,
-): boolean {
-  return keepCommands && isAddedDevice(hub, clientId, user);
+export function keepsCommands(hub: Hub, options: MqttOptions, clientId: string, user?: Principal): boolean {
+  return options.keepCommands && isAddedDevice(hub, clientId, user);
 }
 
 /** The commands of a stored session. Those of a removed device were waiting too, so they are not dropped as `offline`. */
 export function storedCommandTopics(
   hub: Hub,
-  options: Pick<MqttOptions, 'keepCommands'>,
+  options: MqttOptions,
   clientId: string,
-  owner: Principal | undefined,
+  owner?: Principal,
 ): CommandTopics | undefined {
   const wasRemoved = options.keepCommands && owner?.name === clientId && isDeleted(hub.users, owner);
   return wasRemoved || keepsCommands(hub, options, clientId, owner) ? allCommandTopics(hub) : undefined;
 }
 
 /** A subscription that makes commands wait, and never causes a delivery by itself. */
-export function preparedSubscription(
-  filter: string,
-  starts: readonly LogPosition[] = [],
-): StoredSubscription {
-  return {
-    filter,
-    qos: 1,
-    noLocal: false,
-    retainAsPublished: false,
-    identifier: 0,
-    starts,
-    isPrepared: true,
-  };
-}
-
-export function matchesAny(filters: readonly string[], topic: string): boolean {
-  return filters.some((filter) => matchesFilter(filter, topic));
+export function preparedSubscription(filter: string, starts: Starts = []): StoredSubscription {
+  const options = { qos: 1, noLocal: false, retainAsPublished: false, identifier: 0 } as const;
+  return { filter, ...options, starts, isPrepared: true };
 }

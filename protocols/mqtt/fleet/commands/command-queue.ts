@@ -2,7 +2,7 @@
 // filters match. README.md has the rules.
 
 import { coversFilter } from '../../../mapping/reach.ts';
-import { matchesFilter } from '../../../mapping/topic-filter.ts';
+import { matchesAny, matchesFilter } from '../../../mapping/topic-filter.ts';
 import type { Timer } from '../../../port/index.ts';
 import type { DecodedRecord } from '../../delivery/backlog/decoded-record.ts';
 import type { QueueCursor } from '../../delivery/backlog/queue-cursor.ts';
@@ -15,7 +15,7 @@ import type { StoredRecords } from '../../sessions/persistence/session-store.ts'
 import type { QueueNotes } from '../../sessions/state-records/held-record.ts';
 import { toLogPosition } from '../../sessions/state-records/position-snapshot.ts';
 import type { StoredSubscription } from '../../sessions/state-records/subscription-record.ts';
-import { type Delivery, scanSubscriptions } from '../../sessions/subscriptions/deliveries.ts';
+import { type Delivery, mergeSubscriptions } from '../../sessions/subscriptions/deliveries.ts';
 import { type Origin, sessionCursor } from '../../sessions/subscriptions/log-source.ts';
 import { PACKET_TYPE } from '../../wire/packets/framing.ts';
 import type { MessageView } from '../../wire/records/message-view.ts';
@@ -23,27 +23,17 @@ import {
   allCommandTopics,
   baseFilters,
   CommandTopics,
-  matchesAny,
   preparedSubscription,
   QUEUE_FILTERS_MAX,
 } from './command-filters.ts';
 import { CommandSender } from './command-sender.ts';
-import { HeldCommands, type HeldHost } from './held-commands.ts';
-import type { Lifetime } from './lifetime.ts';
+import type { CommandContext, CommandHost } from './context.ts';
+import { HeldCommands } from './held-commands.ts';
 
 /** Firmware may send one SUBSCRIBE for each filter. Any other packet this long after the latest shows that it has finished. */
 export const NEXT_SUBSCRIBE_WAIT_MS = 10_000;
 /** A device that powers off looks like a link that is lost between two SUBSCRIBEs, so only this many such ends count as one. */
 export const LOST_LINKS_MAX = 5;
-
-const NO_FILTERS: readonly string[] = [];
-
-export interface QueueRules {
-  /** Whether `mqtt.keep_commands` applies. */
-  readonly isKept: boolean;
-  /** Returns a lifetime that is measured now. Absent if the session's commands do not expire. */
-  readonly lifetime: (() => Lifetime) | undefined;
-}
 
 export class CommandQueue implements CommandListener<Session> {
   readonly isTransient: boolean;
@@ -53,18 +43,17 @@ export class CommandQueue implements CommandListener<Session> {
   readonly held: HeldCommands;
   hasNewSubscriptions = false;
   readonly #session: Session;
-  readonly #host: HeldHost;
+  readonly #context: CommandContext;
+  /** Whether `mqtt.keep_commands` applies. */
   readonly #isKept: boolean;
-  readonly #hasLifetime: boolean;
   /** Another program with the device's login may want the unmatched commands, so it never finishes subscribing. */
   readonly #isStandIn: boolean;
-  /** The commands that wait at any QoS, and those to which any rule applies. */
+  /** The commands that wait at any QoS. */
   readonly #topics: CommandTopics;
-  readonly #commands: CommandTopics;
   /** See `QueueNotes.declinedFilters`. */
   #declined: readonly string[];
   /** The declined filters that have filled the held commands. Their unmatched commands are dropped until the next SUBSCRIBE. */
-  #overflowed: readonly string[] = NO_FILTERS;
+  #overflowed: readonly string[] = [];
   /** The prepared filters that stay, whatever the device subscribes to. */
   readonly #permanent: readonly string[];
   /** The stored filters of the queue, with their `waitCount`. In a persistent session, a claimed one leaves. */
@@ -77,16 +66,13 @@ export class CommandQueue implements CommandListener<Session> {
   /** Set by UNSUBSCRIBE and DISCONNECT, which no device sends between the SUBSCRIBEs of its start. */
   #hasMovedOn = false;
   #fullTimer: Timer | undefined;
-  /** Consecutive commands often share a topic. A change of subscriptions replaces `matched` or `#unclaimed`. */
-  #last:
-    | { topic: string; matched: object; unclaimed: object; own: Delivery<Session> | undefined }
-    | undefined;
+  /** Commands with the same `matched` match the same subscriptions. */
+  #last: { matched: object; unclaimed: object; own: Delivery<Session> | undefined } | undefined;
 
-  constructor(session: Session, stored: StoredRecords, { isKept, lifetime }: QueueRules, host: HeldHost) {
+  constructor(host: CommandHost, session: Session, stored: StoredRecords, isKept: boolean, expires: boolean) {
     const { isPrepared, isQueueOnly, hasConnected, wasPrepared } = stored.session;
     const prepared = wasPrepared ? stored.subscriptions.filter((each) => each.isPrepared) : [];
     this.#session = session;
-    this.#host = host;
     this.#isKept = isKept;
     this.#isStandIn = stored.session.hasOnlyStandIns === true;
     this.isTransient = isQueueOnly === true;
@@ -94,24 +80,15 @@ export class CommandQueue implements CommandListener<Session> {
     for (const { filter, waitCount = 0 } of prepared) this.#filters.set(filter, waitCount);
     this.#unclaimed = [...this.#filters.keys()];
     this.#topics = isKept ? allCommandTopics(host.hub) : new CommandTopics(this.#unclaimed);
-    this.#hasLifetime = lifetime !== undefined;
-    this.#commands = !isKept && lifetime ? allCommandTopics(host.hub) : this.#topics;
     const startsClean = this.isTransient || (isKept && session.connectInfo?.clean === true);
     this.#permanent = startsClean ? baseFilters(host.hub, session.clientId) : [];
-    const notes = stored.delivery.notes ?? {};
-    this.#declined = notes.declinedFilters ?? NO_FILTERS;
-    this.sender = new CommandSender(session, notes, host, {
-      commands: this.#commands,
-      kept: isKept || prepared.length > 0 ? this.#topics : undefined,
-      held: () => this.held.toStored(),
-      isOwn: (filter) => session.subscriptions.has(filter) && !this.isUnclaimed(filter),
-      lifetime: () => lifetime?.(),
-    });
-    this.held = new HeldCommands(session, stored.delivery.held ?? [], host, {
-      pause: this.pause,
-      deliveryOf: (topic) => this.#ownDelivery(topic),
-      sender: this.sender,
-    });
+    const { notes = {}, held = [] } = stored.delivery;
+    this.#declined = notes.declinedFilters ?? [];
+    const commands = !isKept && expires ? allCommandTopics(host.hub) : this.#topics;
+    const kept = isKept || prepared.length > 0 ? this.#topics : undefined;
+    this.#context = { ...host, session, queue: this, commands, kept, expires };
+    this.sender = new CommandSender(this.#context, notes);
+    this.held = new HeldCommands(this.#context, this.sender, held);
     if (isPrepared) return;
     const hasWaited = [...this.#filters.values()].some((count) => count > 0);
     if (this.#haveAllWaited(LOST_LINKS_MAX + 1)) this.#phase = 'retiring';
@@ -127,16 +104,14 @@ export class CommandQueue implements CommandListener<Session> {
   }
 
   get hasOldBacklog(): boolean {
-    const { cursors } = this.#host.queues.ofSession(this.#session);
+    const { cursors } = this.#context.queues.ofSession(this.#session);
     const isOld = ({ source, offset, offlineEnd }: QueueCursor) =>
       offset < offlineEnd || this.sender.precedesClaim(toLogPosition(source, offset));
     return cursors.some(isOld) || this.held.hasOldDue;
   }
 
   prepare(): Promise<void> | undefined {
-    const { lookAhead } = this.sender;
-    lookAhead.begin();
-    return this.#session.inFlight.size > 0 ? lookAhead.read() : undefined;
+    return this.sender.lookAhead.begin();
   }
 
   includes(message: Pick<MessageView, 'topicName'>): boolean {
@@ -149,6 +124,12 @@ export class CommandQueue implements CommandListener<Session> {
 
   isUnclaimed(filter: string): boolean {
     return this.#unclaimed.includes(filter);
+  }
+
+  /** The subscriptions to a topic that the device has made itself. */
+  ownSubscriptions(topic: string): SessionSubscription[] {
+    const all = [...this.#session.subscriptions.values()];
+    return all.filter(({ filter }) => matchesFilter(filter, topic) && !this.isUnclaimed(filter));
   }
 
   notes(): QueueNotes | undefined {
@@ -178,9 +159,9 @@ export class CommandQueue implements CommandListener<Session> {
     const { message } = record;
     const own = this.#ownPartOf(matched, message.topicName);
     if (this.#isEcho(record)) {
-      if (own === undefined || this.sender.hasWaited(record, record.wasOffline)) return true;
+      if (own === undefined || this.sender.hasWaited(record, own)) return true;
     } else if (own === undefined) return isReplayed(this.#session, record) || this.#passOver(record);
-    else if (this.#commands.includes(message) && !isReplayed(this.#session, record))
+    else if (this.#context.commands.includes(message) && !isReplayed(this.#session, record))
       return this.#offerCommand(record, own);
     return !this.isSending && record.send(this.#session, own, record);
   }
@@ -202,8 +183,8 @@ export class CommandQueue implements CommandListener<Session> {
 
   allowsRuns(topicName: string, hasQos: boolean): boolean {
     if ((hasQos && this.includes({ topicName })) || this.sender.isExposed(topicName)) return false;
-    const own = this.#ownDelivery(topicName);
-    return own !== undefined && own.noLocalOverride === undefined;
+    const own = this.ownSubscriptions(topicName);
+    return own.length > 0 && !own.some(({ noLocal }) => noLocal);
   }
 
   claim(granted: readonly string[], added: readonly string[]): void {
@@ -214,10 +195,11 @@ export class CommandQueue implements CommandListener<Session> {
     this.#hasMovedOn = false;
     this.hasNewSubscriptions = true;
     this.#beginSubscribing();
-    this.#overflowed = NO_FILTERS;
+    this.#overflowed = [];
     const wanted = this.#filtersOf(this.held.onSubscribed(granted), this.#declined);
     if (wanted.length > 0) this.#declined = this.#declined.filter((filter) => !wanted.includes(filter));
-    const hasWaiting = this.held.count > 0 || !this.#host.dispatchers.currentPoint(this.#session).isPassed();
+    const hasWaiting =
+      this.held.count > 0 || !this.#context.dispatchers.currentPoint(this.#session).isPassed();
     this.sender.onSubscribed(hasWaiting ? added : []);
     this.#session.lag?.resume();
   }
@@ -237,7 +219,7 @@ export class CommandQueue implements CommandListener<Session> {
   onPacket(type: number): void {
     if (this.#phase === 'retiring') this.#retire(0);
     if (this.#phase !== 'subscribing' || type === PACKET_TYPE.SUBSCRIBE || this.#isStandIn) return;
-    const nowMs = this.#host.hub.clock.monotonic();
+    const nowMs = this.#context.hub.clock.monotonic();
     // The device may still wait for its SUBACK.
     if (this.#session.durable!.isHolding) this.#subscribedAtMs = nowMs;
     else if (nowMs - this.#subscribedAtMs >= NEXT_SUBSCRIBE_WAIT_MS) this.#finish();
@@ -272,17 +254,11 @@ export class CommandQueue implements CommandListener<Session> {
   }
 
   #ownPartOf(matched: Delivery<Session>, topic: string): Delivery<Session> | undefined {
-    const last = this.#last;
     const unclaimed = this.#unclaimed;
-    if (last?.matched === matched && last.topic === topic && last.unclaimed === unclaimed) return last.own;
-    const own = matchesAny(unclaimed, topic) ? this.#ownDelivery(topic) : matched;
-    this.#last = { matched, topic, unclaimed, own };
+    if (this.#last?.matched === matched && this.#last.unclaimed === unclaimed) return this.#last.own;
+    const own = matchesAny(unclaimed, topic) ? mergeSubscriptions(this.ownSubscriptions(topic))[0] : matched;
+    this.#last = { matched, unclaimed, own };
     return own;
-  }
-
-  #ownDelivery(topic: string): Delivery<Session> | undefined {
-    const isOwn = ({ filter }: SessionSubscription) => !this.isUnclaimed(filter);
-    return scanSubscriptions<Session, SessionSubscription>(this.#session, topic, isOwn);
   }
 
   /** Handles a command that none of the device's own filters matches. */
@@ -303,7 +279,7 @@ export class CommandQueue implements CommandListener<Session> {
       return record.drop(this.#session, 'unsubscribed');
     }
     // A device without a Keep Alive may never send another packet.
-    this.#fullTimer ??= this.#host.hub.clock.setTimer(NEXT_SUBSCRIBE_WAIT_MS, () => this.#finish());
+    this.#fullTimer ??= this.#context.hub.clock.setTimer(NEXT_SUBSCRIBE_WAIT_MS, () => this.#finish());
     return false;
   }
 
@@ -319,7 +295,7 @@ export class CommandQueue implements CommandListener<Session> {
 
   #beginSubscribing(): void {
     this.#phase = 'subscribing';
-    this.#subscribedAtMs = this.#host.hub.clock.monotonic();
+    this.#subscribedAtMs = this.#context.hub.clock.monotonic();
     this.#fullTimer?.cancel();
     this.#fullTimer = undefined;
   }
@@ -352,7 +328,7 @@ export class CommandQueue implements CommandListener<Session> {
   /** A subscription that this replaces keeps its position. */
   #prepare(filters: readonly string[]): void {
     const subscriber = this.#session;
-    this.#host.dispatchers.subscribe(
+    this.#context.dispatchers.subscribe(
       filters.map((filter) => ({ ...preparedSubscription(filter), subscriber })),
     );
     this.#unclaimed = [...this.#unclaimed, ...filters];
@@ -373,12 +349,12 @@ export class CommandQueue implements CommandListener<Session> {
     if (due.length > 0) {
       for (const filter of due) this.#filters.delete(filter);
       this.#unclaimed = this.#unclaimed.filter((filter) => !due.includes(filter));
-      this.#host.dispatchers.remove(session, due);
+      this.#context.dispatchers.remove(session, due);
       session.durable!.recordPrepared(due);
     }
     if (waitsMax > 0) return;
     this.#phase = 'finished';
-    if (!this.#isKept && !this.#hasLifetime) session.commands = undefined;
+    if (!this.#isKept && !this.#context.expires) session.commands = undefined;
   }
 
   #isWanted(filter: string): boolean {

@@ -1,41 +1,30 @@
 // Applies the rules to the commands of a connected device, and sends them. It serves the session's cursors, its held
 // commands and its resends.
-import { LazyMap } from '../../../../storage/base/lazy-map.ts';
 import type { DecodedRecord } from '../../delivery/backlog/decoded-record.ts';
+import { readableEndsOf } from '../../delivery/backlog/log-reads.ts';
 import { deliveredQos } from '../../delivery/backlog/rule.ts';
 import type { Session } from '../../sessions/live/session.ts';
-import { owedNotesOf, owedTopicsOf, type QueueNotes } from '../../sessions/state-records/held-record.ts';
+import type { QueueNotes, StoredClaim } from '../../sessions/state-records/held-record.ts';
 import type { LogPosition } from '../../sessions/state-records/log-positions.ts';
-import type { StampedPosition } from '../../sessions/state-records/stamped-position.ts';
+import { isBefore, type StampedPosition } from '../../sessions/state-records/stamped-position.ts';
 import type { Delivery } from '../../sessions/subscriptions/deliveries.ts';
 import type { Origin } from '../../sessions/subscriptions/log-source.ts';
-import type { RecentClients } from '../../wire/limits/recent-clients.ts';
 import { packetLength } from '../../wire/packets/publish-writer.ts';
-import { type Claim, claimOf, isBefore, readableEndsOf } from './claims.ts';
-import type { Lifetime } from './lifetime.ts';
-import { LookAhead, type LookAheadHost, type LookAheadOwner } from './look-ahead.ts';
+import type { CommandContext } from './context.ts';
+import { Lifetime } from './lifetime.ts';
+import { LookAhead } from './look-ahead.ts';
 import { OwedTopics } from './owed-topics.ts';
 import { RepeatableCommands } from './repeatable-commands.ts';
 import { commandOf, RetainedCommands } from './retained-commands.ts';
-import { type Fate, fateOf } from './rules.ts';
+import { claimOf, type Fate, fateOf } from './rules.ts';
 
 const WRITE_INTERVAL_MS = 1000;
 /** The receive buffer of small firmware, such as PubSubClient's default. */
 const SMALL_PACKET_BYTES_MAX = 256;
 const NO_PACKET = Buffer.alloc(0);
 
-export interface SenderHost extends LookAheadHost {
-  /** With the size of the payload. */
-  readonly oversized: RecentClients<number>;
-  readonly expiredByDefault: RecentClients;
-}
-
-export interface SenderOwner extends Pick<LookAheadOwner, 'commands' | 'kept' | 'held'> {
-  /** Whether the device itself has subscribed to a filter of the session. */
-  isOwn(filter: string): boolean;
-  /** One that is measured now. Undefined if none applies to the session. */
-  lifetime(): Lifetime | undefined;
-}
+/** A stored claim lacks the lifetime of its SUBSCRIBE. */
+type Claim = StoredClaim & { readonly lifetime?: Lifetime | undefined };
 
 export class CommandSender {
   readonly lookAhead: LookAhead;
@@ -43,34 +32,30 @@ export class CommandSender {
   readonly repeatable: RepeatableCommands;
   readonly retained: RetainedCommands;
   readonly #session: Session;
-  readonly #host: SenderHost;
-  readonly #owner: SenderOwner;
+  readonly #context: CommandContext;
   /** That of the CONNECT, and that of the latest SUBSCRIBE. */
   readonly #lifetime: Lifetime | undefined;
   #latestLifetime: Lifetime | undefined;
-  /** By filter, for those that found waiting commands. */
-  readonly #claims = new LazyMap<string, Claim>();
-  /** See {@link owedTopicsOf}. */
-  #possiblyOwed: Map<string, number> | undefined;
+  /** Those of the subscriptions that found waiting commands, oldest first. */
+  #claims: readonly Claim[];
+  /** Commands with the same delivery match the same subscriptions. */
+  #last: { delivery: object; claims: object; claim: Claim | undefined } | undefined;
   /** Set by {@link decide} for the following call of {@link send}. */
   #isClaimed = false;
   #hasWaited = false;
   #nextWriteAtMs = 0;
   #oversized: QueueNotes['oversized'];
 
-  constructor(session: Session, notes: QueueNotes, host: SenderHost, owner: SenderOwner) {
-    this.#session = session;
-    this.#host = host;
-    this.#owner = owner;
-    this.#lifetime = this.#latestLifetime = owner.lifetime();
-    for (const claim of notes.claims ?? []) this.#claims.set(claim.filter, claim);
-    const { chunks, possible } = owedTopicsOf(notes);
-    this.#possiblyOwed = possible;
+  constructor(context: CommandContext, notes: QueueNotes) {
+    this.#session = context.session;
+    this.#context = context;
+    this.#lifetime = context.expires ? new Lifetime(context.hub, context.settings) : undefined;
+    this.#claims = notes.claims ?? [];
     this.#oversized = notes.oversized;
-    this.owed = new OwedTopics(session, chunks);
-    this.lookAhead = new LookAhead(session, host, { ...owner, owed: this.owed, possiblyOwed: possible });
-    this.repeatable = new RepeatableCommands(session);
-    this.retained = new RetainedCommands(session, host);
+    this.owed = new OwedTopics(notes, context.session);
+    this.lookAhead = new LookAhead(context, this.owed);
+    this.repeatable = new RepeatableCommands(context.session);
+    this.retained = new RetainedCommands(context);
   }
 
   /** Set after a method has returned `wait`. `Lag.resume` follows. Never rejects. */
@@ -81,49 +66,47 @@ export class CommandSender {
   /** @param added the device's new filters, if commands wait */
   onSubscribed(added: readonly string[]): void {
     this.retained.onSubscribed();
-    const lifetime = this.#owner.lifetime();
+    const { hub, settings, commands } = this.#context;
+    const lifetime = this.#lifetime && new Lifetime(hub, settings);
     this.#latestLifetime = lifetime;
-    const filters = added.filter((filter) => this.#owner.commands.partsOf(filter).length > 0);
-    const ends = filters.length > 0 ? readableEndsOf(this.#host.hub, this.lookAhead.partitions) : [];
-    for (const filter of filters) {
-      this.#claims.delete(filter);
-      this.#claims.set(filter, { filter, ends, lifetime });
-    }
+    const filters = added.filter((filter) => commands.partsOf(filter).length > 0);
+    const ends = filters.length > 0 ? this.#readableEnds() : [];
+    const others = this.#claims.filter(({ filter }) => !filters.includes(filter));
+    this.#claims = [...others, ...[...new Set(filters)].map((filter) => ({ filter, ends, lifetime }))];
   }
 
   onUnsubscribed(filter: string): void {
-    this.#claims.delete(filter);
+    this.#claims = this.#claims.filter((claim) => claim.filter !== filter);
     this.retained.forgetOutdated();
   }
 
   /** @param hasPassed whether commands behind the cursors have yet to be sent or acknowledged */
   toStored(hasPassed: boolean, hasSubscribed: boolean): QueueNotes {
     if (!hasPassed && this.pending === undefined && this.lookAhead.isPassed) {
-      if (hasSubscribed) this.#claims.clear();
-      this.#oversized = this.#possiblyOwed = undefined;
+      if (hasSubscribed) this.#claims = [];
+      this.#oversized = undefined;
       this.owed.clear();
       this.lookAhead.clear();
       return {};
     }
-    const claims = [...this.#claims.values()].flatMap(({ filter, ends }) =>
-      !this.#session.commands?.isTransient && this.#owner.isOwn(filter) ? { filter, ends } : [],
-    );
+    const { queue, session } = this.#context;
+    const isOwn = (filter: string) => session.subscriptions.has(filter) && !queue.isUnclaimed(filter);
+    const claims = this.#claims.flatMap(({ filter, ends }) => (isOwn(filter) ? { filter, ends } : []));
     return {
-      ...owedNotesOf(this.owed.toStored(), this.#possiblyOwed),
-      ...(claims.length > 0 && { claims }),
+      ...this.owed.toStored(),
+      ...(claims.length > 0 && !queue.isTransient && { claims }),
       ...(this.#oversized && { oversized: this.#oversized }),
     };
   }
 
   /** Whether the record is older than a SUBSCRIBE that found waiting commands. */
   precedesClaim(position: LogPosition): boolean {
-    for (const { ends } of this.#claims.values()) if (isBefore(position, ends)) return true;
-    return false;
+    return this.#claims.some(({ ends }) => isBefore(position, ends));
   }
 
   /** Whether the record is older than the connection, or than the device's subscriptions to its topic. */
-  hasWaited(record: DecodedRecord, wasOffline: boolean): boolean {
-    return wasOffline || this.#claimOf(record) !== undefined || isOlder(record.stamp, this.#lifetime);
+  hasWaited(record: DecodedRecord, delivery: Delivery<Session>): boolean {
+    return record.wasOffline || !!this.#claimOf(record, delivery) || isOlder(record, this.#lifetime);
   }
 
   /**
@@ -138,34 +121,31 @@ export class CommandSender {
   ): Fate | 'wait' {
     const { message, stamp } = record;
     const topic = message.topicName;
-    const claim = delivery && this.#claimOf(record);
-    const lifetime = delivery === undefined ? this.#latestLifetime : (claim?.lifetime ?? this.#lifetime);
+    const claim = delivery && this.#claimOf(record, delivery);
+    const lifetime = (delivery === undefined ? this.#latestLifetime : claim?.lifetime) ?? this.#lifetime;
     this.#isClaimed = claim !== undefined;
-    this.#hasWaited = wasOffline || this.#isClaimed || isOlder(stamp, lifetime);
+    this.#hasWaited = wasOffline || this.#isClaimed || isOlder(record, lifetime);
     if (!this.#hasWaited) return 'send';
     const isSending = isNext && this.#session.hasCapacity;
     if (!this.lookAhead.isReady(record, isSending)) return 'wait';
     const qos = delivery ? deliveredQos(this.#session, delivery, message) : 0;
     const isForMqtt = delivery !== undefined && claim === undefined && (qos > 0 || !wasOffline);
-    const command = isForMqtt ? commandOf(this.#host.hub, record) : this.retained.commandOf(record);
+    const command = isForMqtt ? commandOf(this.#context.hub, record) : this.retained.commandOf(record);
     if (command === 'wait') return command;
-    const isQueued = isForMqtt && qos > 0 && !this.#session.commands?.isTransient;
+    const isQueued = isForMqtt && qos > 0 && !this.#context.queue.isTransient;
     const state = this.lookAhead.stateOf(topic);
     const isOwed = this.owed.has(topic) || (!isNext && state?.first !== undefined);
-    const fate = fateOf(
-      command,
-      { wasOffline, isOwed, isOverdue: !!lifetime?.hasEnded(stamp, isQueued) },
-      state,
-    );
+    const isOverdue = !!lifetime?.hasEnded(stamp, isQueued);
+    const fate = fateOf(command, { wasOffline, isOwed, isOverdue }, state);
     if (fate === 'expired' && command.expiry === 'none' && lifetime!.isDefault(stamp, isQueued))
-      this.#host.expiredByDefault.add(this.#session.clientId);
+      this.#context.expiredByDefault.add(this.#session.clientId);
     return fate;
   }
 
   /** Whether the lifetime keeps a resumed session from sending an unacknowledged command again. */
   expiresInFlight(record: DecodedRecord): boolean {
-    if (!this.#owner.commands.includes(record.message)) return false;
-    const command = commandOf(this.#host.hub, record);
+    if (!this.#context.commands.includes(record.message)) return false;
+    const command = commandOf(this.#context.hub, record);
     const isOverdue = !!this.#lifetime?.hasEnded(command.stamp, true);
     const wait = { wasOffline: false, isOverdue, isOwed: this.owed.has(command.topic) };
     return fateOf(command, wait, this.lookAhead.stateOf(command.topic)) !== 'send';
@@ -173,7 +153,7 @@ export class CommandSender {
 
   /** Call just before a resumed session sends a command again. */
   noteResending(record: DecodedRecord, packetId: number): void {
-    if (!this.#owner.commands.includes(record.message)) return;
+    if (!this.#context.commands.includes(record.message)) return;
     const topic = record.message.topicName;
     if (this.#storeBeforeSending(record)) this.owed.add(topic);
     else this.owed.noteLastSent(topic, packetId);
@@ -195,7 +175,7 @@ export class CommandSender {
   /** Whether a live QoS 0 command waits for a write that prevents that. A stream of mixed QoS cannot wait for each. */
   waitsForWrite(topic: string): boolean {
     if (!this.isExposed(topic)) return false;
-    const nowMs = this.#host.hub.clock.monotonic();
+    const nowMs = this.#context.hub.clock.monotonic();
     if (nowMs < this.#nextWriteAtMs) return false;
     this.#nextWriteAtMs = nowMs + WRITE_INTERVAL_MS;
     return true;
@@ -203,19 +183,15 @@ export class CommandSender {
 
   /** Whether the command has had its only attempt, because the hub has given up one that was no larger. */
   isOversized(record: DecodedRecord, sends: number): boolean {
-    const { bytes = Number.POSITIVE_INFINITY, ends = [] } = this.#oversized ?? {};
-    if (sends === 0 || payloadBytesOf(record) < bytes || !this.#isLarge(record)) return false;
-    return isBefore(record, ends);
+    if (sends === 0 || !isBefore(record, this.#oversized?.ends)) return false;
+    return payloadBytesOf(record) >= this.#oversized!.bytes && this.#isLarge(record);
   }
 
   /** The device has left a command unacknowledged in all of its attempts. */
   noteGivenUp(record: DecodedRecord): void {
     if (!this.#isLarge(record)) return;
-    this.#oversized = {
-      bytes: payloadBytesOf(record),
-      ends: readableEndsOf(this.#host.hub, this.lookAhead.partitions),
-    };
-    this.#host.oversized.add(this.#session.clientId, this.#oversized.bytes);
+    this.#oversized = { bytes: payloadBytesOf(record), ends: this.#readableEnds() };
+    this.#context.oversized.add(this.#session.clientId, this.#oversized.bytes);
   }
 
   /** Call right after {@link decide}. Returns false if the client is blocked, or {@link pending} is set. */
@@ -253,26 +229,33 @@ export class CommandSender {
     return true;
   }
 
-  /** See {@link claimOf}. */
-  #claimOf(record: DecodedRecord): Claim | undefined {
-    if (this.#claims.size === 0) return undefined;
-    const filters = this.#session.subscriptions.keys();
-    return claimOf(this.#claims.view, filters, record, record.message.topicName, this.#owner);
+  /** The claim of the device's subscriptions to the command, if that is older than all of them. */
+  #claimOf(record: DecodedRecord, delivery: Delivery<Session>): Claim | undefined {
+    const claims = this.#claims;
+    if (claims.length === 0) return undefined;
+    if (this.#last?.delivery !== delivery || this.#last.claims !== claims) {
+      const claim = claimOf(claims, this.#context.queue.ownSubscriptions(record.message.topicName));
+      this.#last = { delivery, claims, claim };
+    }
+    return isBefore(record, this.#last.claim?.ends) ? this.#last.claim : undefined;
+  }
+
+  #readableEnds(): LogPosition[] {
+    return readableEndsOf(this.#context.hub, this.lookAhead.partitions);
   }
 
   #isLarge(record: DecodedRecord): boolean {
     const { message } = record;
     if (this.#session.version === 5) record.buildProperties();
     const propertyBytes = this.#session.version === 5 ? 1 + message.propertiesLength : 0;
-    return (
-      packetLength(message.topic.length + 2 + propertyBytes + payloadBytesOf(record)) > SMALL_PACKET_BYTES_MAX
-    );
+    const remainingLength = message.topic.length + 2 + propertyBytes + payloadBytesOf(record);
+    return packetLength(remainingLength) > SMALL_PACKET_BYTES_MAX;
   }
 }
 
 /** A partition that was unavailable at CONNECT can yield old commands as live ones. */
-function isOlder(stamp: number, lifetime: Lifetime | undefined): boolean {
-  return lifetime !== undefined && lifetime.ageMs(stamp) > 0;
+function isOlder({ stamp }: DecodedRecord, lifetime: Lifetime | undefined): boolean {
+  return lifetime?.hasAge(stamp, 1) === true;
 }
 
 function payloadBytesOf({ message }: DecodedRecord): number {

@@ -4,7 +4,6 @@
 import { withDeadline } from '../../../../storage/base/timeout.ts';
 import type { ConnectedClient } from '../../client.ts';
 import { QUEUE_WAIT_MS_MAX } from '../../delivery/dispatch/queue-before-suback.ts';
-import type { Session } from '../../sessions/live/session.ts';
 import { DownloadWatch } from '../../wire/output/download-watch.ts';
 import { PINGRESP } from '../../wire/packets/cold-packets.ts';
 
@@ -14,12 +13,6 @@ export const HANDLING_MS_PER_MESSAGE = 1;
 
 /** The PINGRESPs that wait. A later one must not precede the messages either. */
 const owedResponses = new WeakMap<ConnectedClient, number>();
-/** The sessions that were resumed, until their first PINGREQ. */
-const resumedSessions = new WeakSet<Session>();
-
-export function noteResumed(session: Session): void {
-  resumedSessions.add(session);
-}
 
 /**
  * Returns false if the PINGRESP has nothing to wait for, and the caller must send it. Input is not paused meanwhile,
@@ -36,7 +29,9 @@ export function answerAfterCommands(client: ConnectedClient): boolean {
   }
   const followsSubscribe = commands?.hasNewSubscriptions === true;
   if (followsSubscribe) commands.hasNewSubscriptions = false;
-  if (!resumedSessions.delete(session) && !followsSubscribe && !commands?.pause.isActive) return false;
+  const followsResumption = session.isJustResumed;
+  session.isJustResumed = false;
+  if (!followsResumption && !followsSubscribe && !commands?.pause.isActive) return false;
   owedResponses.set(client, 1);
   commands?.pause.end();
   const point = context.dispatchers.currentPoint(session);
@@ -57,17 +52,11 @@ export function answerAfterCommands(client: ConnectedClient): boolean {
   });
   const released = () => (durable.isHolding && !followsSubscribe ? durable.whenStored() : undefined);
   const wait = sent?.then(released) ?? released();
+  // Libraries disconnect if a PINGRESP takes as long as their Keep Alive.
+  const halfKeepAliveMs = (session.connectInfo?.keepAliveSeconds || Number.POSITIVE_INFINITY) * 500;
   if (wait === undefined) answer();
-  else void withDeadline(context.hub.clock, waitMsOf(client), wait).then(answer);
+  else void withDeadline(context.hub.clock, Math.min(QUEUE_WAIT_MS_MAX, halfKeepAliveMs), wait).then(answer);
   return true;
-}
-
-/** Libraries disconnect if a PINGRESP takes as long as their Keep Alive. */
-function waitMsOf({ session }: ConnectedClient): number {
-  return Math.min(
-    QUEUE_WAIT_MS_MAX,
-    (session.connectInfo?.keepAliveSeconds || Number.POSITIVE_INFINITY) * 500,
-  );
 }
 
 /**

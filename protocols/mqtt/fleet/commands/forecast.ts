@@ -3,18 +3,17 @@
 import { matchesFilter } from '../../../mapping/topic-filter.ts';
 import type { CutoffKind } from '../../../port/hub.ts';
 import type { Forecast, QueuedMessage } from '../../delivery/backlog/queues.ts';
-import type { MqttOptions } from '../../options.ts';
 import { isAddedDevice } from '../../sessions/live/added-device.ts';
 import type { SessionContents } from '../../sessions/persistence/session-store.ts';
-import { owedTopicsOf } from '../../sessions/state-records/held-record.ts';
 import type { LogPosition } from '../../sessions/state-records/log-positions.ts';
-import { isSamePosition } from '../../sessions/state-records/stamped-position.ts';
-import { Backlog, type BacklogHost } from './backlog.ts';
-import { claimOf } from './claims.ts';
+import { isBefore, isSamePosition } from '../../sessions/state-records/stamped-position.ts';
+import { Backlog } from './backlog.ts';
 import { allCommandTopics, storedCommandTopics } from './command-filters.ts';
+import type { LogHost } from './context.ts';
 import { Lifetime } from './lifetime.ts';
+import { OwedTopics } from './owed-topics.ts';
 import { currentCommandOf } from './retained-commands.ts';
-import { type Command, fateOf, hasLater } from './rules.ts';
+import { type Command, claimOf, fateOf, hasLater } from './rules.ts';
 
 export type StoredCommands = Pick<
   SessionContents,
@@ -22,24 +21,21 @@ export type StoredCommands = Pick<
 >;
 
 export class Forecasts {
-  readonly #host: BacklogHost;
-  readonly #settings: MqttOptions;
+  readonly #host: LogHost;
 
-  constructor(host: BacklogHost, settings: MqttOptions) {
+  constructor(host: LogHost) {
     this.#host = host;
-    this.#settings = settings;
   }
 
   /** The lifetime of a connection that begins now. */
   get lifetime(): Lifetime {
-    return new Lifetime(this.#host.hub, this.#settings);
+    return new Lifetime(this.#host.hub, this.#host.settings);
   }
 
   /** Whether the message is a command, and its topic's retained message. */
   isRetainedCommand({ origin }: Pick<QueuedMessage, 'origin'>): boolean {
-    const host = this.#host;
-    const { retention } = currentCommandOf(host, origin);
-    return retention === 'current' && allCommandTopics(host.hub).includes(origin.message);
+    const { retention } = currentCommandOf(this.#host, origin);
+    return retention === 'current' && allCommandTopics(this.#host.hub).includes(origin.message);
   }
 
   /** Ends the lifetime of this command and all older ones for good, if it is overdue. Never rejects. */
@@ -56,20 +52,18 @@ export class Forecasts {
     const host = this.#host;
     const { hub } = host;
     const { notes, held = [], inFlight = [] } = stored;
-    const kept = storedCommandTopics(hub, this.#settings, clientId, stored.owner);
+    const kept = storedCommandTopics(hub, this.#host.settings, clientId, stored.owner);
     if (kept === undefined && !isAddedDevice(hub, clientId, stored.owner)) return undefined;
     const commands = allCommandTopics(hub);
-    const isQueued = queuedByMqtt(stored);
-    const { chunks, possible } = owedTopicsOf(notes);
-    const owedTopics = new Set(chunks.flat());
+    const owed = new OwedTopics(notes);
     const passed = [...inFlight.filter(({ awaited }) => awaited !== 'pubcomp'), ...held];
     // MQTT requires a QoS 2 exchange to be completed, whatever its age.
     const exchanges = inFlight.filter(({ awaited }) => awaited === 'pubrec');
-    const source = { ...stored, clientId, commands, kept, passed, owed: owedTopics, possiblyOwed: possible };
+    const source = { ...stored, clientId, commands, kept, passed, owed };
     const { lifetime } = this;
     const backlog = new Backlog();
     const decide = (found: Command, isOwed: boolean) => {
-      const isForMqtt = isQueued(found);
+      const isForMqtt = found.qos > 0 && isQueuedByMqtt(stored, found, found.topic);
       const command =
         isForMqtt && found.retention === 'withdrawn' ? { ...found, retention: 'current' as const } : found;
       const isOverdue = lifetime[isFinal ? 'isFinal' : 'hasEnded'](command.stamp, isForMqtt);
@@ -97,23 +91,13 @@ export class Forecasts {
       const command = currentCommandOf(host, origin);
       const first = backlog.topics.get(mqttTopic)?.first;
       const followsSent = first !== undefined && hasLater(first, command);
-      return decide(command, owedTopics.has(mqttTopic) || followsSent || (isFinal && !isComplete));
+      return decide(command, owed.has(mqttTopic) || followsSent || (isFinal && !isComplete));
     };
   }
 }
 
-/** Returns whether MQTT itself queues a command for the stored session. */
-export function queuedByMqtt({
-  subscriptions,
-  notes,
-}: Pick<StoredCommands, 'subscriptions' | 'notes'>): (
-  command: LogPosition & Pick<Command, 'topic' | 'qos'>,
-) => boolean {
-  const own = subscriptions.filter(({ isPrepared }) => !isPrepared);
-  const filters = own.map(({ filter }) => filter);
-  const claims = new Map(notes?.claims?.map((claim) => [claim.filter, claim]));
-  return (command) =>
-    command.qos > 0 &&
-    own.some(({ filter, qos }) => qos > 0 && matchesFilter(filter, command.topic)) &&
-    claimOf(claims, filters, command, command.topic) === undefined;
+/** Whether MQTT itself queues a command for the stored session. */
+export function isQueuedByMqtt(stored: StoredCommands, command: LogPosition, topic: string): boolean {
+  const own = stored.subscriptions.filter((each) => !each.isPrepared && matchesFilter(each.filter, topic));
+  return own.some(({ qos }) => qos > 0) && !isBefore(command, claimOf(stored.notes?.claims ?? [], own)?.ends);
 }

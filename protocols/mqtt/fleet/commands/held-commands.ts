@@ -2,21 +2,18 @@
 
 import { assert } from '../../../../storage/base/assert.ts';
 import { backOffMs } from '../../../../storage/base/retry-timer.ts';
-import type { Semaphore } from '../../../../storage/base/semaphore.ts';
 import { delay } from '../../../../storage/base/timeout.ts';
-import { matchesFilter } from '../../../mapping/topic-filter.ts';
+import { matchesAny, matchesFilter } from '../../../mapping/topic-filter.ts';
 import type { DecodedRecord } from '../../delivery/backlog/decoded-record.ts';
 import { deliveredQos } from '../../delivery/backlog/rule.ts';
-import type { EndedSessions } from '../../delivery/durable/ended-sessions.ts';
-import type { CommandPause } from '../../sessions/live/command-pause.ts';
 import type { Session } from '../../sessions/live/session.ts';
-import type { SessionPersistence } from '../../sessions/live/session-persistence.ts';
 import type { DropReason } from '../../sessions/outcomes/outcome.ts';
 import { HELD_MAX, type HeldCommand } from '../../sessions/state-records/held-record.ts';
 import { byPosition } from '../../sessions/state-records/stamped-position.ts';
-import type { Delivery } from '../../sessions/subscriptions/deliveries.ts';
-import { type Origin, positionOfOrigin } from '../../sessions/subscriptions/log-source.ts';
-import type { CommandSender, SenderHost } from './command-sender.ts';
+import { type Delivery, mergeSubscriptions } from '../../sessions/subscriptions/deliveries.ts';
+import { originAt, positionOfOrigin } from '../../sessions/subscriptions/log-source.ts';
+import type { CommandSender } from './command-sender.ts';
+import type { CommandContext } from './context.ts';
 
 /** Each session can hold this many. The others need room in the node's {@link SHARED_MAX}. */
 const OWN_MAX = 256;
@@ -29,20 +26,7 @@ const RETRY = { minMs: 10, maxMs: 1000 };
 /** After this many failed reads, or about 3 s, the other messages overtake the unreadable commands. */
 const ORDERED_FAILURES_MAX = 9;
 
-export interface HeldHost extends SenderHost {
-  readonly ended: EndedSessions;
-  /** Bounds the records that all devices have in memory. */
-  readonly reads: Semaphore;
-  /** The commands that all sessions hold beyond their own limit. */
-  readonly sharedHeld: { count: number };
-}
-
-interface HeldOwner {
-  readonly pause: CommandPause;
-  /** Considers only the device's own subscriptions. */
-  deliveryOf(topic: string): Delivery<Session> | undefined;
-  readonly sender: CommandSender;
-}
+type Refusal = DropReason | 'wait' | undefined;
 
 interface Entry {
   command: HeldCommand;
@@ -60,8 +44,8 @@ interface Entry {
 
 export class HeldCommands {
   readonly #session: Session;
-  readonly #host: HeldHost;
-  readonly #owner: HeldOwner;
+  readonly #context: CommandContext;
+  readonly #sender: CommandSender;
   /** In arrival order, once they have been read. */
   #entries: Entry[];
   #isStarted = false;
@@ -71,10 +55,10 @@ export class HeldCommands {
   /** This session's part of `sharedHeld`. */
   #sharedCount = 0;
 
-  constructor(session: Session, stored: readonly HeldCommand[], host: HeldHost, owner: HeldOwner) {
-    this.#session = session;
-    this.#host = host;
-    this.#owner = owner;
+  constructor(context: CommandContext, sender: CommandSender, stored: readonly HeldCommand[]) {
+    this.#session = context.session;
+    this.#context = context;
+    this.#sender = sender;
     const unread = { topic: undefined, qos: 0, stamp: 0, wasOffline: true, isDue: false, isAnnounced: false };
     this.#entries = stored.map((command) => ({ command, ...unread }));
   }
@@ -87,7 +71,7 @@ export class HeldCommands {
   get hasOldDue(): boolean {
     return this.#entries.some(
       ({ command, topic, isDue, wasOffline }) =>
-        (topic === undefined || isDue) && (wasOffline || this.#owner.sender.precedesClaim(command)),
+        (topic === undefined || isDue) && (wasOffline || this.#sender.precedesClaim(command)),
     );
   }
 
@@ -112,7 +96,7 @@ export class HeldCommands {
   /** Nothing is sent afterwards, so the announced commands can be stored as unsent. */
   stop(): void {
     this.#isStopped = true;
-    this.#owner.sender.owed.takeBackAnnounced();
+    this.#sender.owed.takeBackAnnounced();
     this.#recount();
   }
 
@@ -121,17 +105,11 @@ export class HeldCommands {
     if (this.#isStopped || !this.#hasRoom(isDue)) return false;
     const { stamp, wasOffline } = record;
     const { topicName: topic, qos } = record.message;
-    const command = {
-      ...positionOfOrigin(record),
-      wasSent: false,
-      isUnrepeatable: false,
-      sends: 0,
-      waits: 0,
-      ...(qos === 0 && { isAtQos0: true }),
-    };
+    const unsent = { wasSent: false, isUnrepeatable: false, sends: 0, waits: 0, isAtQos0: qos === 0 };
+    const command = { ...positionOfOrigin(record), ...unsent };
     this.#entries.push({ command, topic, qos, stamp, wasOffline, isDue, isAnnounced: false });
     this.#recount();
-    this.#owner.sender.lookAhead.noteHeld(record);
+    this.#sender.lookAhead.noteHeld(record);
     this.#session.noteSkipped(record.logSource!);
     if (isDue) this.#wake();
     return true;
@@ -140,20 +118,18 @@ export class HeldCommands {
   #hasRoom(isDue: boolean): boolean {
     const { length } = this.#entries;
     if (isDue) return this.#entries.filter((entry) => entry.isDue).length < BATCH_MAX;
-    return length < OWN_MAX || (length < HELD_MAX && this.#host.sharedHeld.count < SHARED_MAX);
+    return length < OWN_MAX || (length < HELD_MAX && this.#context.sharedHeld.count < SHARED_MAX);
   }
 
   #recount(): void {
     const count = this.#isStopped ? 0 : Math.max(0, this.#entries.length - OWN_MAX);
-    this.#host.sharedHeld.count += count - this.#sharedCount;
+    this.#context.sharedHeld.count += count - this.#sharedCount;
     this.#sharedCount = count;
   }
 
   /** Returns the topics of the commands that become due. */
   onSubscribed(filters: readonly string[]): string[] {
-    const claimed = this.#unmatched.filter(({ topic }) =>
-      filters.some((each) => matchesFilter(each, topic!)),
-    );
+    const claimed = this.#unmatched.filter(({ topic }) => matchesAny(filters, topic!));
     for (const entry of claimed) entry.isDue = true;
     this.#wake();
     return claimed.map(({ topic }) => topic!);
@@ -175,22 +151,14 @@ export class HeldCommands {
     const gone = new Set(dropped);
     this.#entries = this.#entries.filter((entry) => !gone.has(entry));
     this.#recount();
-    const { queues, ended } = this.#host;
-    const session = this.#session;
-    const { receipts } = ended.dropUnsubscribed(session, {
-      queue: queues.ofStored(session.clientId, { subscriptions: [], cursors: [] }),
-      unacknowledged: [],
-      held: dropped.map(({ command }) => command),
-      replayEnds: undefined,
-      isCurrent: true,
-    });
-    this.#durable.writeAfter(receipts);
-    this.#durable.recordHeld();
+    const commands = dropped.map(({ command }) => command);
+    this.#session.durable!.writeAfter(this.#context.ended.dropHeld(this.#session, commands));
+    this.#session.durable!.recordHeld();
     return dropped.map(({ topic }) => topic!);
   }
 
-  get #durable(): SessionPersistence {
-    return this.#session.durable!;
+  #deliveryOf(topic: string): Delivery<Session> | undefined {
+    return mergeSubscriptions<Session>(this.#context.queue.ownSubscriptions(topic))[0];
   }
 
   get #hasWork(): boolean {
@@ -206,7 +174,7 @@ export class HeldCommands {
 
   /** Never rejects. */
   async #run(): Promise<void> {
-    const { clock, log } = this.#host.hub;
+    const { clock, log } = this.#context.hub;
     const session = this.#session;
     while (this.#hasWork) {
       const isRead = await this.#runRound().catch((error: unknown) => {
@@ -219,7 +187,7 @@ export class HeldCommands {
       await delay(clock, backOffMs(RETRY, this.#failureCount - 1));
     }
     this.#isRunning = false;
-    this.#owner.sender.owed.takeBackAnnounced();
+    this.#sender.owed.takeBackAnnounced();
     if (!session.closed) session.lag?.resume();
   }
 
@@ -229,8 +197,8 @@ export class HeldCommands {
     if (!isRead && this.blocksStream) return false;
     await this.#awaitCapacity();
     for (const entry of await this.#announceBatch()) {
-      while (!this.#isStopped && this.#owner.pause.stops(entry.isAnnounced))
-        await this.#owner.pause.whenEnded();
+      while (!this.#isStopped && this.#context.queue.pause.stops(entry.isAnnounced))
+        await this.#context.queue.pause.whenEnded();
       await this.#awaitCapacity();
       if (await this.#read([entry], (_, record) => this.#settle(entry, record))) {
         // It was blocked, and the others must not overtake it.
@@ -250,8 +218,7 @@ export class HeldCommands {
       entry.topic = message.topicName;
       entry.qos = message.qos;
       entry.stamp = stamp;
-      entry.isDue =
-        finalReasonOf(entry.command) !== undefined || this.#owner.deliveryOf(entry.topic) !== undefined;
+      entry.isDue = finalReasonOf(entry.command) !== undefined || this.#deliveryOf(entry.topic) !== undefined;
     };
     let isRead = true;
     // Neighbouring records share a read. After a failure, an unreadable one must not delay the others.
@@ -275,29 +242,28 @@ export class HeldCommands {
       if (batch.length === BATCH_MAX || this.#isStopped) break;
       if (!entry.isDue) continue;
       const { command, topic, qos, stamp } = entry;
-      const grantedQos = this.#owner.deliveryOf(topic!)?.qos;
+      const grantedQos = this.#deliveryOf(topic!)?.qos;
       if (grantedQos === undefined || Math.min(qos, grantedQos) > 0) repeatableTopics.add(topic);
       else if (repeatableTopics.has(topic)) break;
       else if (!entry.isAnnounced && !command.wasSent) {
         entry.isAnnounced = hasAnnounced = true;
-        this.#owner.sender.announce(topic!, { ...command, stamp }, entry.wasOffline);
+        this.#sender.announce(topic!, { ...command, stamp }, entry.wasOffline);
       }
       batch.push(entry);
     }
     if (!hasAnnounced) return batch;
-    this.#durable.recordHeld();
-    await this.#durable.whenStored();
+    this.#session.durable!.recordHeld();
+    await this.#session.durable!.whenStored();
     return batch;
   }
 
   /** A packet that waits for a write is lost if the connection ends, although it counts as sent. */
   async #awaitCapacity(): Promise<void> {
     const session = this.#session;
-    const { sender } = this.#owner;
     while (!session.closed && !this.#isStopped) {
-      if (this.#durable.isHolding) await this.#durable.whenStored();
+      if (this.#session.durable!.isHolding) await this.#session.durable!.whenStored();
       else if (!session.hasCapacity) await session.waitForCapacity();
-      else if (sender.pending !== undefined) await sender.pending;
+      else if (this.#sender.pending !== undefined) await this.#sender.pending;
       else return;
     }
   }
@@ -308,7 +274,7 @@ export class HeldCommands {
     use: (entry: Entry, record: DecodedRecord) => void,
   ): Promise<boolean> {
     if (this.#isStopped) return true;
-    const { queues, reads } = this.#host;
+    const { queues, reads } = this.#context;
     const missing = new Map(entries.map((entry) => [entry.command, entry]));
     const visit = () =>
       queues.visitPositions([...missing.keys()].sort(byPosition), ({ origin }, command) => {
@@ -321,7 +287,7 @@ export class HeldCommands {
     for (const entry of missing.values()) {
       this.#session.lostToRetention++;
       this.#session.perClient.skippedOffsets++;
-      this.#session.dropRange('retention', originOf(entry.command), 1);
+      this.#session.dropRange('retention', originAt(entry.command), 1);
       this.#remove(entry);
     }
     return true;
@@ -331,53 +297,49 @@ export class HeldCommands {
   #settle(entry: Entry, record: DecodedRecord): void {
     const { command } = entry;
     const { message } = record;
-    const { sender } = this.#owner;
-    const delivery = this.#owner.deliveryOf(message.topicName);
+    const delivery = this.#deliveryOf(message.topicName);
     const reason = finalReasonOf(command) ?? this.#refusalOf(entry, record, delivery);
     if (reason === 'wait') return;
     if (reason !== undefined) {
-      if (command.sends >= CLEAN_SENDS_MAX) sender.noteGivenUp(record);
+      if (command.sends >= CLEAN_SENDS_MAX) this.#sender.noteGivenUp(record);
       this.#drop(entry, record, reason);
       return;
     }
     // The device may have changed its subscriptions during this round.
     if (delivery === undefined) {
       entry.isDue = entry.isAnnounced = false;
-      this.#durable.recordHeld();
+      this.#session.durable!.recordHeld();
       return;
     }
-    if (this.#durable.isHolding || (Math.min(message.qos, delivery.qos) === 0 && !entry.isAnnounced)) return;
-    if (this.#owner.pause.stops(entry.isAnnounced)) return;
+    if (this.#session.durable!.isHolding || (Math.min(message.qos, delivery.qos) === 0 && !entry.isAnnounced))
+      return;
+    if (this.#context.queue.pause.stops(entry.isAnnounced)) return;
     // A write to the socket can end the connection, whose final state must then lack the command.
     const index = this.#entries.indexOf(entry);
     this.#remove(entry);
-    if (sender.send(record, delivery, originOf(command), command.sends)) return;
+    if (this.#sender.send(record, delivery, originAt(command), command.sends)) return;
     entry.isDue = true;
     this.#entries.splice(index, 0, entry);
   }
 
   /** Why a command is not sent. @param delivery undefined if the device has no subscription to it */
-  #refusalOf(
-    { command, wasOffline }: Entry,
-    record: DecodedRecord,
-    delivery: Delivery<Session> | undefined,
-  ): DropReason | 'wait' | undefined {
+  #refusalOf(entry: Entry, record: DecodedRecord, delivery?: Delivery<Session>): Refusal {
+    const { command, wasOffline } = entry;
     const { message, source } = record;
-    const { sender } = this.#owner;
     if (!this.#session.mayRead(message.topicName, source.topic)) return 'not-authorized';
     if (message.remainingMs <= 0) return 'expired';
-    if (this.#host.queues.isTooOld(this.#session, record)) return 'queue-limit';
+    if (this.#context.queues.isTooOld(this.#session, record)) return 'queue-limit';
     if (delivery === undefined) return undefined;
-    const fate = sender.decide(record, delivery, wasOffline, true);
+    const fate = this.#sender.decide(record, delivery, wasOffline, true);
     if (fate !== 'send') return fate;
     if (command.wasSent && deliveredQos(this.#session, delivery, message) === 0) return 'disconnected';
-    return sender.isOversized(record, command.sends) ? 'unacknowledged' : undefined;
+    return this.#sender.isOversized(record, command.sends) ? 'unacknowledged' : undefined;
   }
 
   #drop(entry: Entry, { message }: DecodedRecord, reason: DropReason): void {
     const session = this.#session;
     if (reason === 'not-authorized' && session.holdsDenied()) return;
-    if (!session.drop(reason, message, originOf(entry.command), { alreadySent: entry.command.wasSent }))
+    if (!session.drop(reason, message, originAt(entry.command), { alreadySent: entry.command.wasSent }))
       return;
     if (reason === 'queue-limit') session.perClient.skippedOffsets++;
     this.#remove(entry);
@@ -389,7 +351,7 @@ export class HeldCommands {
     this.#entries.splice(index, 1);
     entry.isDue = false;
     this.#recount();
-    this.#durable.recordHeld();
+    this.#session.durable!.recordHeld();
   }
 }
 
@@ -397,9 +359,4 @@ export class HeldCommands {
 function finalReasonOf({ isUnrepeatable, sends }: HeldCommand): DropReason | undefined {
   if (isUnrepeatable) return 'disconnected';
   return sends >= CLEAN_SENDS_MAX ? 'unacknowledged' : undefined;
-}
-
-/** It has no log source, because the session's cursor has already passed the record. */
-function originOf(command: HeldCommand): Origin {
-  return { source: command, sourceOffset: command.offset };
 }

@@ -1,11 +1,7 @@
 // How long commands wait: `mqtt.command_lifetime` for those that MQTT queues, and `mqtt.keep_commands` for the others.
 import { messageAgeMs, messageTimeMs } from '../../../../storage/base/wall-time.ts';
-import type { CutoffKind, Cutoffs } from '../../../port/hub.ts';
-import { KEPT_LIFETIME_MS } from '../../../port/hub.ts';
-import type { Hub } from '../../../port/index.ts';
+import { type CutoffKind, type Cutoffs, type Hub, KEPT_LIFETIME_MS } from '../../../port/hub.ts';
 import type { MqttOptions } from '../../options.ts';
-
-export type LifetimeSettings = Pick<MqttOptions, 'commandLifetimeMs' | 'keptLifetimeMs'>;
 
 const UNLIMITED = Number.POSITIVE_INFINITY;
 
@@ -21,7 +17,10 @@ export class Lifetime {
   readonly #atMs: number;
   readonly #atMonotonicMs: number;
 
-  constructor(hub: Hub, { commandLifetimeMs, keptLifetimeMs }: LifetimeSettings) {
+  constructor(
+    hub: Hub,
+    { commandLifetimeMs, keptLifetimeMs }: Pick<MqttOptions, 'commandLifetimeMs' | 'keptLifetimeMs'>,
+  ) {
     this.#hub = hub;
     this.#queuedMs = commandLifetimeMs || UNLIMITED;
     this.#keptMs = keptLifetimeMs === 0 ? UNLIMITED : keptLifetimeMs;
@@ -42,8 +41,7 @@ export class Lifetime {
   }
 
   hasEnded(stamp: number, isQueued: boolean): boolean {
-    const settingMs = this.#settingMs(stamp, isQueued);
-    return this.isFinal(stamp, isQueued) || (settingMs < UNLIMITED && this.ageMs(stamp) >= settingMs);
+    return this.isFinal(stamp, isQueued) || this.hasAge(stamp, this.#settingMs(stamp, isQueued));
   }
 
   /** Whether a cutoff has passed the command, so that no later setting or clock revives it. */
@@ -53,22 +51,23 @@ export class Lifetime {
 
   /** The cutoff that may pass the command now. One that MQTT queues must outlive both lifetimes, in case of a clean start. */
   dueCutoff(stamp: number): { readonly kind: CutoffKind; readonly lifetimeMs: number } | undefined {
-    const [ageMs, keptMs] = [this.ageMs(stamp), this.#settingMs(stamp, false)];
-    if (ageMs < keptMs) return undefined;
-    if (ageMs >= this.#queuedMs) return { kind: 'all', lifetimeMs: Math.max(keptMs, this.#queuedMs) };
+    const keptMs = this.#settingMs(stamp, false);
+    if (!this.hasAge(stamp, keptMs)) return undefined;
+    if (this.hasAge(stamp, this.#queuedMs))
+      return { kind: 'all', lifetimeMs: Math.max(keptMs, this.#queuedMs) };
     return { kind: this.isDefault(stamp, false) ? 'default' : 'kept', lifetimeMs: keptMs };
   }
 
-  /** Negative for a later command. One that arrived while the clock was ahead can seem younger than its successors. */
-  ageMs(stamp: number): number {
-    if (stamp === 0) return -1;
+  /** A command that arrived while the clock was ahead can seem younger than its successors. */
+  hasAge(stamp: number, ageMs: number): boolean {
+    if (stamp === 0 || ageMs === UNLIMITED) return false;
     const { clock, arrivals } = this.#hub;
     const arrivedAtMs = arrivals.timeOf(stamp);
     // If the clock is set during the connection, one of these is too large: the first after a step back, and the second
     // after a step forward.
-    return Math.min(
-      messageTimeMs(clock, this.#atMs) - messageTimeMs(clock, arrivedAtMs),
-      messageAgeMs(clock, arrivedAtMs) - (clock.monotonic() - this.#atMonotonicMs),
+    return (
+      messageTimeMs(clock, this.#atMs) - messageTimeMs(clock, arrivedAtMs) >= ageMs &&
+      messageAgeMs(clock, arrivedAtMs) - (clock.monotonic() - this.#atMonotonicMs) >= ageMs
     );
   }
 
@@ -81,9 +80,11 @@ export class Lifetime {
     return stamp > (this.#cutoffs.upgrade?.stamp ?? UNLIMITED);
   }
 
-  #cutoffOf(stamp: number, isQueued: boolean) {
+  #cutoffOf(stamp: number, isQueued: boolean): Cutoffs['all'] {
+    if (stamp === 0) return undefined;
     const { all, kept, default: byDefault } = this.#cutoffs;
-    const cutoffs = isQueued ? [all] : [kept, this.#followsUpgrade(stamp) ? byDefault : undefined, all];
-    return cutoffs.find((cutoff) => cutoff !== undefined && stamp > 0 && stamp <= cutoff.stamp);
+    if (!isQueued && kept && stamp <= kept.stamp) return kept;
+    if (!isQueued && byDefault && stamp <= byDefault.stamp && this.#followsUpgrade(stamp)) return byDefault;
+    return all && stamp <= all.stamp ? all : undefined;
   }
 }

@@ -1,12 +1,12 @@
 // Builds the session in which commands wait for a device's first connection.
 import { mappingOf } from '../../../mapping/hub-mapping.ts';
 import type { Hub, Principal } from '../../../port/index.ts';
+import { readableEndsOf } from '../../delivery/backlog/log-reads.ts';
 import type { SessionChanges } from '../../sessions/persistence/session-store.ts';
 import { OVERRIDES_MIN } from '../../sessions/state-records/cursor-changes.ts';
 import { encodeCursors, type StoredDelivery } from '../../sessions/state-records/delivery-record.ts';
 import type { LogPosition } from '../../sessions/state-records/log-positions.ts';
 import { NEVER_EXPIRES, SESSION_NUMBER_LIMIT } from '../../sessions/state-records/session-records.ts';
-import { readableEndsOf } from './claims.ts';
 import { baseFilters, preparedSubscription } from './command-filters.ts';
 
 export interface QueueStart extends Pick<SessionChanges, 'sharedSnapshot'> {
@@ -14,6 +14,8 @@ export interface QueueStart extends Pick<SessionChanges, 'sharedSnapshot'> {
   /** The ends of the partitions that store commands. */
   readonly commandEnds: readonly LogPosition[];
 }
+
+type Past = Pick<NonNullable<SessionChanges['session']>, 'hasConnected' | 'hasOnlyStandIns'>;
 
 /** The current log ends, which the devices of one round share. Rejects if that of a partition with commands is unknown. */
 export async function findQueueStart(hub: Hub, names: readonly string[]): Promise<QueueStart> {
@@ -35,7 +37,7 @@ export async function findQueueStart(hub: Hub, names: readonly string[]): Promis
   };
 }
 
-export function preparedSession(hub: Hub, owner: Principal, start: QueueStart): SessionChanges {
+export function preparedSession(hub: Hub, owner: Principal, start: QueueStart, past?: Past): SessionChanges {
   const { clock, random } = hub;
   const subscriptions = baseFilters(hub, owner.name).map((filter) => preparedSubscription(filter));
   return {
@@ -46,6 +48,7 @@ export function preparedSession(hub: Hub, owner: Principal, start: QueueStart): 
       will: undefined,
       owner,
       isPrepared: true,
+      ...past,
     },
     subscriptions: new Map([[0, subscriptions]]),
     delivery: start.delivery,

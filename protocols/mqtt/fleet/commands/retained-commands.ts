@@ -4,9 +4,9 @@ import { withDeadline } from '../../../../storage/base/timeout.ts';
 import { mappingOf } from '../../../mapping/hub-mapping.ts';
 import type { Hub } from '../../../port/index.ts';
 import type { DecodedRecord } from '../../delivery/backlog/decoded-record.ts';
+import type { QueueOwner } from '../../delivery/backlog/matcher.ts';
 import type { EarlyValue, EarlyValues } from '../../delivery/retained/early-values.ts';
 import { earlyValuesOf } from '../../delivery/retained/retained-delivery.ts';
-import type { RetainedMessages } from '../../delivery/retained/retained-messages.ts';
 import type { RetainedEntry } from '../../delivery/retained/topic-index.ts';
 import { unretainedOf } from '../../delivery/retained/unretained-commands.ts';
 import type { Session } from '../../sessions/live/session.ts';
@@ -17,17 +17,13 @@ import {
   stampedPositionOf,
 } from '../../sessions/state-records/stamped-position.ts';
 import { type Origin, positionOfOrigin } from '../../sessions/subscriptions/log-source.ts';
+import type { CommandContext, LogHost } from './context.ts';
 import type { Command } from './rules.ts';
 
 /** After this time, a retained index that is behind the logs is used as it is. */
 const REFRESH_MS_MAX = 2000;
 
 type EntryLookup = (topic: string) => RetainedEntry | undefined;
-
-export interface RetainedHost {
-  readonly hub: Hub;
-  readonly retained: RetainedMessages;
-}
 
 /** @param entryOf returns the topic's retained message. Omit it where MQTT delivers replaced values too */
 export function commandOf(hub: Hub, record: DecodedRecord, entryOf?: EntryLookup): Command {
@@ -40,7 +36,7 @@ export function commandOf(hub: Hub, record: DecodedRecord, entryOf?: EntryLookup
 }
 
 /** Like {@link commandOf}, according to the retained index as it is now. */
-export function currentCommandOf({ hub, retained }: RetainedHost, record: DecodedRecord): Command {
+export function currentCommandOf({ hub, retained }: LogHost, record: DecodedRecord): Command {
   return commandOf(hub, record, (topic) => retained.find(topic)?.entry);
 }
 
@@ -55,12 +51,9 @@ function retentionOf(hub: Hub, record: DecodedRecord, entryOf?: EntryLookup): Co
   return entry === undefined || precedes(record, stampedPositionOf(entry)) ? 'withdrawn' : 'none';
 }
 
-/** Waits until the retained index has the acknowledged messages that match the filters. */
-export async function refreshRetained(
-  { hub, retained }: RetainedHost,
-  filters: Iterable<string>,
-): Promise<void> {
-  const scope = mappingOf(hub).scopes.of(filters);
+/** Waits until the retained index has the acknowledged messages that match the subscriptions. */
+export async function refreshRetained({ hub, retained }: LogHost, subscriber: QueueOwner): Promise<void> {
+  const scope = mappingOf(hub).scopes.of(subscriber.subscriptions.keys());
   const refreshed = retained.prepareSubscription(scope) ?? retained.settled(scope);
   if (refreshed !== undefined) await withDeadline(hub.clock, REFRESH_MS_MAX, refreshed);
 }
@@ -69,14 +62,14 @@ export class RetainedCommands {
   /** Set after a method has returned `wait` or false. `Lag.resume` follows. Never rejects. */
   pending: Promise<void> | undefined;
   readonly #session: Session;
-  readonly #host: RetainedHost;
+  readonly #host: LogHost;
   #isRefreshed = false;
   /** The retained messages that the device has received, followed by a newer command. */
   #outdated: Map<string, StampedPosition> | undefined;
 
-  constructor(session: Session, host: RetainedHost) {
-    this.#session = session;
-    this.#host = host;
+  constructor(context: CommandContext) {
+    this.#session = context.session;
+    this.#host = context;
   }
 
   onSubscribed(): void {
@@ -102,7 +95,7 @@ export class RetainedCommands {
     if (first !== undefined) return commandOf(this.#host.hub, record, () => first.entryOf(topic));
     if (!retain || this.#isRefreshed) return currentCommandOf(this.#host, record);
     this.#isRefreshed = true;
-    this.#run(refreshRetained(this.#host, this.#session.subscriptions.keys()));
+    this.#run(refreshRetained(this.#host, this.#session));
     return 'wait';
   }
 
@@ -157,10 +150,9 @@ export class RetainedCommands {
 
   #run(work: Promise<void>): void {
     const session = this.#session;
+    const { log } = this.#host.hub;
     this.pending = work
-      .catch((error: unknown) => {
-        this.#host.hub.log.error('mqtt-retained-not-sent', { clientId: session.clientId, error });
-      })
+      .catch((error: unknown) => log.error('mqtt-retained-not-sent', { clientId: session.clientId, error }))
       .then(() => {
         this.pending = undefined;
         if (!session.closed) session.lag?.resume();

@@ -2,6 +2,7 @@
 import { precedes, type StampedPosition } from '../../sessions/state-records/stamped-position.ts';
 
 export type Fate = 'send' | 'expired' | 'offline' | 'replaced';
+type Filtered = { readonly filter: string };
 
 export interface Command extends StampedPosition {
   readonly topic: string;
@@ -44,6 +45,15 @@ export function extendEnd(end: TopicEnd, command: Command): void {
   if (command.expiry === 'passed' || command.retention === 'withdrawn') return;
   if (!hasLater(command, end.newest)) end.newest = command;
   if (isPlain(command) && !hasLater(command, end.newestPlain)) end.newestPlain = command;
+}
+
+/** The claim of the first of a topic's own subscriptions, if all have one. @param claims oldest first */
+export function claimOf<Claim extends Filtered>(
+  claims: readonly Claim[],
+  own: Filtered[],
+): Claim | undefined {
+  const found = claims.filter((claim) => own.some(({ filter }) => filter === claim.filter));
+  return found.length === own.length ? found[0] : undefined;
 }
 
 function isPlain({ expiry, retention }: Command): boolean {

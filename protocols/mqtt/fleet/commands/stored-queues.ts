@@ -8,7 +8,6 @@ import type { QueuedMessage } from '../../delivery/backlog/queues.ts';
 import type { DeviceQueues } from '../../delivery/durable/device-queues.ts';
 import type { EndReason } from '../../delivery/durable/ended-sessions.ts';
 import { MqttError } from '../../errors.ts';
-import type { MqttOptions } from '../../options.ts';
 import { isAddedDevice } from '../../sessions/live/added-device.ts';
 import type { Session } from '../../sessions/live/session.ts';
 import type { SessionLimits } from '../../sessions/persistence/session-limits.ts';
@@ -20,9 +19,8 @@ import type {
 import { unacknowledgedCommands } from '../../sessions/state-records/delivery-record.ts';
 import { isOwedChunk } from '../../sessions/state-records/held-record.ts';
 import { isUnused, NEVER_EXPIRES } from '../../sessions/state-records/session-records.ts';
+import { isBefore } from '../../sessions/state-records/stamped-position.ts';
 import type { StoredSubscription } from '../../sessions/state-records/subscription-record.ts';
-import { positionOfOrigin } from '../../sessions/subscriptions/log-source.ts';
-import { isBefore } from './claims.ts';
 import {
   allCommandTopics,
   baseFilters,
@@ -31,41 +29,32 @@ import {
   QUEUE_FILTERS_MAX,
 } from './command-filters.ts';
 import { CommandQueue } from './command-queue.ts';
-import type { HeldHost } from './held-commands.ts';
-import { Lifetime } from './lifetime.ts';
+import type { CommandHost } from './context.ts';
 import { SHARED_TOPICS_MAX } from './look-ahead.ts';
 import { findQueueStart, preparedSession } from './prepared-session.ts';
 
 export class StoredQueues implements DeviceQueues {
-  readonly #host: HeldHost;
-  readonly #settings: MqttOptions;
+  readonly #host: CommandHost;
 
-  constructor(
-    host: Omit<HeldHost, 'reads' | 'queues' | 'sharedHeld' | 'sharedTopics'>,
-    settings: MqttOptions,
-  ) {
+  constructor(host: Omit<CommandHost, 'reads' | 'sharedHeld' | 'sharedTopics'>) {
     this.#host = {
       ...host,
-      queues: host.dispatchers.queues,
       reads: new Semaphore(PASSES_MAX),
       sharedHeld: { count: 0 },
       sharedTopics: new Semaphore(Number.POSITIVE_INFINITY, SHARED_TOPICS_MAX),
     };
-    this.#settings = settings;
   }
 
   attach(session: Session, stored: StoredRecords): CommandQueue | undefined {
-    const { hub } = this.#host;
+    const { hub, settings } = this.#host;
     const { isQueueOnly, wasPrepared } = stored.session;
-    const isKept =
-      isQueueOnly === true || keepsCommands(hub, this.#settings, session.clientId, session.principal);
+    const isKept = isQueueOnly === true || keepsCommands(hub, settings, session.clientId, session.principal);
     const hasPrepared = wasPrepared && stored.subscriptions.some(({ isPrepared }) => isPrepared);
     const expires =
-      (isKept || this.#settings.commandLifetimeMs > 0 || !!hub.commandCutoffs.current.all?.stamp) &&
+      (isKept || settings.commandLifetimeMs > 0 || !!hub.commandCutoffs.current.all?.stamp) &&
       isAddedDevice(hub, session.clientId, session.principal);
     if (!isKept && !expires && !hasPrepared && !stored.delivery.held?.length) return undefined;
-    const lifetime = expires ? () => new Lifetime(hub, this.#settings) : undefined;
-    return new CommandQueue(session, stored, { isKept, lifetime }, this.#host);
+    return new CommandQueue(this.#host, session, stored, isKept, expires);
   }
 
   async reset(
@@ -73,9 +62,9 @@ export class StoredQueues implements DeviceQueues {
     clientId: string,
     reason: EndReason,
   ): Promise<SessionChanges | string | undefined> {
-    const { hub, ended } = this.#host;
+    const { hub, settings, ended } = this.#host;
     const owner = store.index.get(clientId)?.owner;
-    if (!keepsCommands(hub, this.#settings, clientId, owner)) return undefined;
+    if (!keepsCommands(hub, settings, clientId, owner)) return undefined;
     if (reason === 'session-deleted') return this.#renew(store, owner!);
     const stored = await store.readForUpdate(clientId);
     if (stored === undefined) return undefined;
@@ -88,9 +77,7 @@ export class StoredQueues implements DeviceQueues {
       inFlight.every(({ commandSends }) => commandSends) &&
       stored.subscriptions.every(({ filter }) => kept.some((each) => coversFilter(each.filter, filter)));
     const keeps = ({ mqttTopic, origin }: QueuedMessage) =>
-      kept.some(
-        (each) => matchesFilter(each.filter, mqttTopic) && !isBefore(positionOfOrigin(origin), each.starts),
-      );
+      kept.some(({ filter, starts }) => matchesFilter(filter, mqttTopic) && !isBefore(origin, starts));
     const problem = isOnlyCommands ? undefined : await ended.dropMessages(store, clientId, reason, keeps);
     if (problem !== undefined) return problem;
     const { disconnectedAtMs } = stored.session;
@@ -123,14 +110,10 @@ export class StoredQueues implements DeviceQueues {
     if (problem !== undefined) return problem;
     const previous = await store.readSession(name).catch(() => undefined);
     const removals = store.removals(name);
-    const queue = preparedSession(hub, owner, start);
-    const { hasOnlyStandIns } = previous ?? {};
-    return {
-      ...removals,
-      ...queue,
-      session: { ...queue.session!, hasConnected: !isUnused(previous), hasOnlyStandIns },
-      subscriptions: new Map([...removals.subscriptions!, ...queue.subscriptions!]),
-    };
+    const history = { hasConnected: !isUnused(previous), hasOnlyStandIns: previous?.hasOnlyStandIns };
+    const queue = preparedSession(hub, owner, start, history);
+    const subscriptions = new Map([...removals.subscriptions!, ...queue.subscriptions!]);
+    return { ...removals, ...queue, subscriptions };
   }
 
   async complete(
@@ -148,11 +131,9 @@ export class StoredQueues implements DeviceQueues {
     }
     const start = await findQueueStart(hub, [owner.name]).catch(() => undefined);
     if (start === undefined) return false;
-    const { session, ...queue } = preparedSession(hub, owner, start);
+    const queue = preparedSession(hub, owner, start, { hasConnected: true });
     try {
-      await limits.admitPrepared(owner, () =>
-        write({ ...queue, session: { ...session!, hasConnected: true } }),
-      );
+      await limits.admitPrepared(owner, () => write(queue));
       return true;
     } catch (error) {
       if (error instanceof MqttError && error.code === 'sessions') return false;
@@ -162,28 +143,24 @@ export class StoredQueues implements DeviceQueues {
 
   /** The prepared subscriptions that match the same commands as a session's subscriptions. */
   #commandSubscriptions(name: string, subscriptions: readonly StoredSubscription[]): StoredSubscription[] {
-    const { hub } = this.#host;
-    const topics = allCommandTopics(hub);
-    const base = baseFilters(hub, name);
+    const topics = allCommandTopics(this.#host.hub);
+    const base = baseFilters(this.#host.hub, name);
     const rank = ({ filter, isPrepared }: StoredSubscription) =>
       base.includes(filter) ? 0 : isPrepared ? 1 : 2;
     const kept: StoredSubscription[] = [];
-    for (const { filter, starts, waitCount } of subscriptions.toSorted(
-      (left, right) => rank(left) - rank(right),
-    ))
+    const ranked = subscriptions.toSorted((left, right) => rank(left) - rank(right));
+    for (const { filter, starts, waitCount = 0 } of ranked)
       for (const part of kept.length < QUEUE_FILTERS_MAX - base.length ? topics.partsOf(filter) : []) {
         const hasSame = ({ filter: other, starts: otherStarts }: StoredSubscription) =>
           other === part || (base.includes(other) && otherStarts.length === 0 && coversFilter(other, part));
-        if (!kept.some(hasSame))
-          kept.push({ ...preparedSubscription(part, starts), waitCount: waitCount ?? 0 });
+        if (!kept.some(hasSame)) kept.push({ ...preparedSubscription(part, starts), waitCount });
       }
     return kept;
   }
 
   #missingFilters(name: string, subscriptions: readonly StoredSubscription[]): string[] {
-    return baseFilters(this.#host.hub, name).filter(
-      (base) => !subscriptions.some(({ filter }) => filter === base),
-    );
+    const filters = subscriptions.map(({ filter }) => filter);
+    return baseFilters(this.#host.hub, name).filter((base) => !filters.includes(base));
   }
 
   /** A missing filter starts at the current log ends. Returns undefined if there would be no subscription. */

@@ -19,7 +19,6 @@ import { resumeRetained } from '../../delivery/retained/retained-delivery.ts';
 import { rejoinGroups } from '../../delivery/share/shares.ts';
 import { abandonedError, MqttError, malformed, notAuthorized, unavailableError } from '../../errors.ts';
 import { keepsCommands } from '../../fleet/commands/command-filters.ts';
-import { noteResumed } from '../../fleet/commands/commands-before-pingresp.ts';
 import { shortened, userOf, VERSION_NAMES } from '../../fleet/devices/departure.ts';
 import { chargeClientEvents } from '../../fleet/devices/event-quota.ts';
 import { CONNACK_3, REASON, REFUSALS_PROPERTY } from '../../reason-codes.ts';
@@ -404,7 +403,7 @@ function completeConnect(connect: ConnectAttempt, grant: Grant): void {
   client.authentication.onAccepted();
   attachment.restore(accepted.session, records);
   if (records === undefined) return;
-  if (isResumed) noteResumed(accepted.session);
+  accepted.session.isJustResumed = isResumed;
   rejoinGroups(client.context.shared, accepted.session);
   client.context.queues.rejoin(accepted.session);
   resumeRetained(accepted.session, records.subscriptions, toRetainedContext(client.context));

@@ -183,6 +183,8 @@ export class Session implements Recipient {
   /** Messages from and to the client on this connection. At QoS 1 and 2, only an acknowledged one is delivered. */
   published = 0;
   delivered = 0;
+  /** From the resumption of the session until its first PINGREQ. */
+  isJustResumed = false;
   /** The ends of unfinished replays. Only a persistent session has them. */
   replayEnds: Map<string, LogPosition> | undefined;
   /** See `CheckpointReference.passedStamp`. */

@@ -21,6 +21,11 @@ export function precedes(left: StampedPosition, right: StampedPosition): boolean
   return isSamePartition(left, right) ? left.offset < right.offset : left.stamp < right.stamp;
 }
 
+/** Whether the position is below the end that is listed for its partition. */
+export function isBefore(position: LogPosition, ends: readonly LogPosition[] = []): boolean {
+  return ends.some((end) => position.offset < end.offset && isSamePartition(end, position));
+}
+
 /** The order in which neighbouring records can share a read. */
 export function byPosition(left: LogPosition, right: LogPosition): number {
   return left.partition - right.partition || left.offset - right.offset;

@@ -128,3 +128,8 @@ export interface Origin {
 export function positionOfOrigin({ source, sourceOffset }: Origin) {
   return { topicId: source.topicId, partition: source.partition, offset: sourceOffset };
 }
+
+/** For a record that the cursors have passed, so it has no log source. */
+export function originAt(position: Origin['source'] & { readonly offset: number }): Origin {
+  return { source: position, sourceOffset: position.offset };
+}

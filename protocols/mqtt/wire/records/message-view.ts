@@ -218,6 +218,12 @@ export class MessageView implements PublishParts {
     return this.#topicName;
   }
 
+  /** Spares {@link topicName} the decoding. */
+  set topicName(name: string) {
+    this.#namedTopic = this.topic;
+    this.#topicName = name;
+  }
+
   /** See {@link readReceiptId}. The cursor must still be on the record passed to {@link read}. */
   get receiptId(): string | undefined {
     if (!this.hasHeaders) return undefined;
