@@ -173,6 +173,25 @@ describe.each(['link', 'crash'])('a %s that ends a catch-up', (cause) => {
     expect(await wakeUp(await interrupt(before, device, HOUR), 'gw')).toEqual([`${2 * TAIL_ONLY_MIN - 1}`]);
   });
 
+  test.each([0, 100, 2 * TAIL_ONLY_MIN])(
+    'ends a topic whose commands at QoS 0 arrived before the SUBSCRIBE, behind %i overdue ones',
+    SLOW,
+    async (count) => {
+      const before = await start(LAYOUT, 'gw');
+      await send(before, 'gw/relay', numbers(count));
+      await send(before, 'gw/door', 'open');
+      before.clock.skip(HOUR);
+      const device = await before.logIn('gw', { clean: true, properties: { receiveMaximum: 1 } }, 5);
+      await send(before, 'gw/relay', 'ON', { qos: 0 });
+      await send(before, 'gw/light', ['dim', 'bright']);
+      await send(before, 'gw/relay', 'OFF', { qos: 0 });
+      await subscribe(device, 'commands/gw/#');
+      await expectCommands(device, 'ON');
+      await device.expect('publish');
+      expect(await wakeUp(await interrupt(before, device, 0), 'gw')).toEqual(['dim', 'bright', 'OFF']);
+    },
+  );
+
   test('still sends a later command that arrived during the catch-up', async () => {
     const before = await start(LAYOUT, 'gw');
     await send(before, 'gw/first', 'first');

@@ -27,6 +27,8 @@ export interface BacklogSource extends Pick<StoredQueue, 'subscriptions' | 'curs
   readonly passed: readonly LogPosition[];
   /** The read adds those of the possible topics that are owed. */
   readonly owed: OwedTopics;
+  /** Where the device's connection began. From there on, a command waits at QoS 0 too. */
+  readonly offlineEnds?: ReadonlyMap<Partition, number>;
 }
 
 export interface TopicState extends TopicEnd {
@@ -77,7 +79,7 @@ export class Backlog {
       if (isPassed && !commands.includes(message)) return true;
       if (message.remainingMs > 0 && origin.stamp <= (owed.possible?.get(topic) ?? -1)) owed.add(topic);
       if (!isPassed && message.qos === 0) {
-        const mayWait = message.retain || this.topics.has(topic) || owed.has(topic);
+        const mayWait = !origin.wasOffline || message.retain || this.topics.has(topic) || owed.has(topic);
         if (!mayWait || !kept?.includes(message)) return true;
       }
       const command = currentCommandOf(host, origin);
@@ -108,6 +110,7 @@ export class Backlog {
     for (const cursor of cursors) {
       const { partition } = cursor.source;
       cursor.offset = Math.max(cursor.offset, this.ends.get(partition) ?? 0);
+      cursor.offlineEnd = cursor.liveStart = source.offlineEnds?.get(partition) ?? cursor.end;
       this.ends.set(partition, cursor.end);
     }
     return { subscriber, cursors, limits: { queueCountMax: 0, queueAgeMaxMs: 0 } };

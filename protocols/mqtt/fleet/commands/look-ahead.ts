@@ -148,6 +148,7 @@ export class LookAhead {
       commands,
       kept,
       owed: this.#owed,
+      offlineEnds: new Map(this.#cursors.map((cursor) => [cursor.source.partition, cursor.offlineEnd])),
       clientId: session.clientId,
       owner: session.principal,
       subscriptions: dispatchers.storedSubscriptions(session, [...session.subscriptions.keys()]),
