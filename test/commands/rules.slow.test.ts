@@ -254,17 +254,23 @@ test.each([1100, 2100])(
 );
 
 test.each([
-  [TAIL_ONLY_MIN, TAIL_ONLY_MIN],
-  [2 * TAIL_ONLY_MIN, TAIL_ONLY_MIN / 4],
-])('the first of %i commands on a topic waits for a read of %i', async (count, readCount) => {
-  const fleet = await start(DEFAULT, 'gw');
-  await send(fleet, 'gw/level', numbers(count));
-  const additions = spyOn(Backlog.prototype, 'add');
-  const device = await wakeSlowly(fleet, 'gw');
-  await expectCommands(device, '0');
-  expect(additions).toHaveBeenCalledTimes(readCount);
-  expect(await drain(fleet, device, 'gw')).toEqual(numbers(count - 1, 1));
-});
+  [TAIL_ONLY_MIN, 0, TAIL_ONLY_MIN],
+  [2048, 0, 32],
+  [2048, 100, 32 + 256],
+  [2048, 1000, 32 + 256 + 2048],
+])(
+  'the first of %i commands, of which the last %i have an expiry, waits for %i reads',
+  async (count, others, readCount) => {
+    const fleet = await start(DEFAULT, 'gw');
+    await send(fleet, 'gw/level', numbers(count - others));
+    await send(fleet, 'gw/level', numbers(others, count - others), { expirySeconds: 3600 });
+    const additions = spyOn(Backlog.prototype, 'add');
+    const device = await wakeSlowly(fleet, 'gw');
+    await expectCommands(device, '0');
+    expect(additions).toHaveBeenCalledTimes(readCount);
+    expect(await drain(fleet, device, 'gw')).toEqual(numbers(count - 1, 1));
+  },
+);
 
 /** Takes the rest of the node's memory for topics, and lets another backlog ask for it. Resolves once it has some. */
 async function compete(fleet: Fleet, memory: Semaphore) {

@@ -17,10 +17,7 @@ export class Lifetime {
   readonly #atMs: number;
   readonly #atMonotonicMs: number;
 
-  constructor(
-    hub: Hub,
-    { commandLifetimeMs, keptLifetimeMs }: Pick<MqttOptions, 'commandLifetimeMs' | 'keptLifetimeMs'>,
-  ) {
+  constructor(hub: Hub, { commandLifetimeMs, keptLifetimeMs }: MqttOptions) {
     this.#hub = hub;
     this.#queuedMs = commandLifetimeMs || UNLIMITED;
     this.#keptMs = keptLifetimeMs === 0 ? UNLIMITED : keptLifetimeMs;

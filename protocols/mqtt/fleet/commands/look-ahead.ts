@@ -19,8 +19,9 @@ export const SHARED_TOPICS_MAX = 262_144;
 const CHARGE_MAX = SHARED_TOPICS_MAX / 16;
 /** While others wait, a backlog is evicted after this time, plus the time that reading it again would take. */
 const TURN_MS = 1000;
-/** Of a longer queue, the last eighth is read first. It usually has the newest command of each topic. */
+/** A longer queue is read from its end, in parts that grow by {@link TAIL_GROWTH}, until one decides the first command. */
 export const TAIL_ONLY_MIN = 1024;
+const TAIL_GROWTH = 8;
 
 export class LookAhead {
   /** Set after {@link isReady} has returned false. `Lag.resume` follows. Never rejects. */
@@ -33,8 +34,8 @@ export class LookAhead {
   #isFresh = false;
   /** False if a part of the queue was unreadable, so that any command may have later ones. */
   #isComplete = true;
-  /** The backlog is only the queue's tail, or was evicted. A command that it cannot decide reads it again. */
-  #isPartial = false;
+  /** Above 1, the backlog is only one of this many parts of the queue, or was evicted. */
+  #parts = 1;
   #charge = 0;
   #turnTimer: Timer | undefined;
 
@@ -54,7 +55,7 @@ export class LookAhead {
   /** Whether the session's cursors have passed the commands that were read. */
   get isPassed(): boolean {
     if (this.#backlog === undefined) return this.#cursors.length === 0;
-    return [...this.#backlog.ends].every(([log, end]) => this.#startIn(log, false) >= end);
+    return [...this.#backlog.ends].every(([log, end]) => this.#startIn(log, 1) >= end);
   }
 
   get #cursors(): readonly QueueCursor[] {
@@ -67,7 +68,7 @@ export class LookAhead {
     const partitions = new Set(cursors.length > 0 ? this.partitions : []);
     for (const cursor of cursors) if (partitions.has(cursor.source.partition)) cursor.stops = 'all';
     // A resend cannot wait for a read.
-    return this.#session.inFlight.size > 0 ? this.#start(false, false) : undefined;
+    return this.#session.inFlight.size > 0 ? this.#start(false, 1) : undefined;
   }
 
   stateOf(topic: string): TopicState | undefined {
@@ -76,7 +77,7 @@ export class LookAhead {
 
   hasLater(topic: string, position: StampedPosition): boolean {
     const state = this.stateOf(topic);
-    return !this.#isComplete || (state ? hasLater(position, state.newest) : this.#isPartial);
+    return !this.#isComplete || (state ? hasLater(position, state.newest) : this.#parts > 1);
   }
 
   /** Call when the cursors pass a command that is not sent yet. */
@@ -93,8 +94,9 @@ export class LookAhead {
     if (isSending) this.#isFresh = false;
     // No further command can change the fate of one that a plain command follows.
     if (hasLater(record, this.stateOf(record.message.topicName)?.newestPlain)) return true;
-    if (!this.#isPartial && (wasFresh || !this.#isComplete || this.#covers(record, isSending))) return true;
-    void this.#start(isSending, !this.#backlog && this.#owed.isEmpty && this.#cursors.some(isLong));
+    if (this.#parts === 1 && (wasFresh || !this.#isComplete || this.#covers(record, isSending))) return true;
+    const parts = this.#backlog ? Math.ceil(this.#parts / TAIL_GROWTH) : TAIL_GROWTH ** 2;
+    void this.#start(isSending, this.#owed.isEmpty && this.#cursors.some(isLong) ? parts : 1);
     return false;
   }
 
@@ -105,9 +107,9 @@ export class LookAhead {
     return offset < (ends.get(source) ?? offset + 1) && !(isSending && this.#cursors.some(isUnread));
   }
 
-  #start(isForSending: boolean, isTailOnly: boolean): Promise<void> {
+  #start(isForSending: boolean, parts: number): Promise<void> {
     const session = this.#session;
-    this.pending ??= this.#read(isTailOnly).then(() => {
+    this.pending ??= this.#read(parts).then(() => {
       this.pending = undefined;
       this.#isFresh = isForSending;
       if (this.#charge > 0 && (session.closed || this.#backlog!.topics.size <= OWN_TOPICS_MAX))
@@ -121,7 +123,8 @@ export class LookAhead {
     if (this.pending !== undefined) return;
     this.#backlog = undefined;
     this.#isComplete = true;
-    this.#isFresh = this.#isPartial = false;
+    this.#isFresh = false;
+    this.#parts = 1;
     if (this.#charge > 0) this.#release();
   }
 
@@ -136,14 +139,14 @@ export class LookAhead {
     return this.#owed.isEmpty && !this.#cursors.some((each) => each.mayHaveOfflineQos0) && this.#count === 1;
   }
 
-  async #read(isTailOnly: boolean): Promise<void> {
+  async #read(parts: number): Promise<void> {
     const { session, hub, dispatchers, queue, commands, kept, sharedTopics } = this.#context;
     // A live record gets its cursor once it has been refused.
     await undefined;
     const startMs = hub.clock.monotonic();
-    const isFirst = this.#backlog === undefined || this.#isPartial;
+    const isFirst = this.#backlog === undefined || this.#parts > 1;
     const backlog = isFirst ? new Backlog() : this.#backlog!;
-    const starts = new Map(this.partitions.map((log) => [log, this.#startIn(log, isTailOnly)]));
+    const starts = new Map(this.partitions.map((log) => [log, this.#startIn(log, parts)]));
     const source = {
       commands,
       kept,
@@ -165,14 +168,14 @@ export class LookAhead {
       backlog.topics.clear();
       this.#charge = Math.min(CHARGE_MAX, OWN_TOPICS_MAX + this.#count);
       await sharedTopics.acquire(session.owner, this.#charge);
-      return this.#read(isTailOnly);
+      return this.#read(parts);
     }
     for (const [log, offset] of starts) backlog.ends.set(log, Math.max(offset, backlog.ends.get(log) ?? 0));
     this.#backlog = backlog;
-    this.#isPartial = isTailOnly;
+    this.#parts = parts;
     this.#isComplete &&= isComplete;
     if (isFirst && this.#charge > 0) this.#endTurnAfter(TURN_MS + hub.clock.monotonic() - startMs);
-    if (!isFirst || isTailOnly || !isComplete || session.closed) return;
+    if (!isFirst || parts > 1 || !isComplete || session.closed) return;
     this.#owed.keepIf((topic) => this.stateOf(topic)?.newest !== undefined);
     this.#setStops(backlog);
   }
@@ -187,7 +190,7 @@ export class LookAhead {
       // A resend cannot wait for a read, so the topics that are in flight stay.
       if (!this.#session.lag?.isResending) topics.clear();
       for (const [topic, { first }] of topics) if (first === undefined) topics.delete(topic);
-      this.#isPartial = true;
+      this.#parts = TAIL_GROWTH;
       this.#release();
     });
   }
@@ -203,10 +206,10 @@ export class LookAhead {
     }
   }
 
-  #startIn(log: Partition, isTailOnly: boolean): number {
+  #startIn(log: Partition, parts: number): number {
     const source = this.#context.dispatchers.sourceOf(log);
     const offset = source ? sessionCursor(this.#session, source) : log.highWatermark;
-    return isTailOnly ? Math.max(offset, Math.floor((offset + 7 * log.highWatermark) / 8)) : offset;
+    return Math.max(offset, log.highWatermark - Math.ceil((log.highWatermark - offset) / parts));
   }
 
   #release(): void {
