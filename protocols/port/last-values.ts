@@ -62,7 +62,7 @@ export interface MqttLastValues {
   readonly isEnabled: boolean;
   status(): LastValuesStatus;
   /**
-   * Brings the index up to date with every acknowledged write, and waits for that for a few seconds at most. Call it
+   * Brings the index up to date with every acknowledged write, and waits for that for 24 seconds at most. Call it
    * once before the {@link find} calls of a request. Never rejects.
    * @param filter limits the wait and the result to the Kafka topics that it can reach
    */

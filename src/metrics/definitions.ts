@@ -101,7 +101,9 @@ export const METRICS = {
   ),
   mqtt_outcome_evictions_total: counter('Clients removed from the full table of recent outcomes'),
   mqtt_last_values: gauge('MQTT topics in the last-value index, counted once per partition that has them'),
-  mqtt_last_values_unindexed_records: gauge('Committed records that the last-value index has yet to read'),
+  mqtt_last_values_unindexed_records: gauge(
+    'Committed records that the last-value index has yet to read, in the topics that it follows',
+  ),
   mqtt_last_values_partial: gauge('1 while last values may be missing for this reason', 'reason'),
   mqtt_retained_messages: gauge('Retained messages'),
   mqtt_retained_bytes: gauge('Stored size of retained messages'),

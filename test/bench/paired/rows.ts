@@ -60,6 +60,15 @@ async function storeSession({ mqttPort }: Broker): Promise<void> {
   await client.disconnect();
 }
 
+async function retainElsewhere({ mqttPort }: Broker): Promise<void> {
+  const client = await MqttConnection.open(mqttPort!, { clientId: 'device' });
+  const message = { topic: 'status/device', payload: 'online', qos: 0, dup: false, retain: true } as const;
+  await client.subscribe([message.topic], 0);
+  client.send(mqttPacket.generate({ cmd: 'publish', ...message }, { protocolVersion: 5 }));
+  await client.whenReceived(1);
+  await client.disconnect();
+}
+
 /** One connection publishes to `topicCount` topics in turn, and a subscriber receives each round. */
 function gateway(name: string, topicCount: number): Work {
   const round = Buffer.concat(
@@ -100,9 +109,21 @@ export const PAIRED_ROWS: readonly PairedRow[] = [
     run: kafka('--batch 10 --connections 16 --partitions 100'),
   },
   {
+    name: 'produce 100 B × 10, 1,000 partitions',
+    operations: 1_024_000,
+    prepare: (broker) => createTopic(broker.kafkaPort!, 'paired', 1000),
+    run: kafka('--batch 10 --connections 16 --partitions 1000'),
+  },
+  {
     name: 'produce 100 B × 100, 1,000 MQTT topics as keys',
     operations: 400_000,
     prepare: storeSession,
+    run: kafka('--batch 100 --connections 4 --keys 1000'),
+  },
+  {
+    name: 'produce 100 B × 100, 1,000 MQTT topics as keys, beside a retained message',
+    operations: 800_000,
+    prepare: retainElsewhere,
     run: kafka('--batch 100 --connections 4 --keys 1000'),
   },
   {

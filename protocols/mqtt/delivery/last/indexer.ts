@@ -1,5 +1,6 @@
 // Feeds the last-value index from the logs, and stores its checkpoints. A partition is read when enough has been
-// appended to it, when a reader needs its newest records, or before records leave its log.
+// appended to it, when a reader needs its newest records, or before records leave its log. Appends cause no reads
+// until the partition is in use: a reader has needed it, or its records can outdate a retained message.
 
 import { mayRun, nextSlice } from '../../../../storage/base/scheduler.ts';
 import { Semaphore } from '../../../../storage/base/semaphore.ts';
@@ -12,6 +13,7 @@ import type {
   TopicView,
 } from '../../../port/index.ts';
 import { markCommittedOnly } from '../../../records/committed.ts';
+import { countOffsets } from '../../../records/lag.ts';
 import { encodeCheckpoint, restoreCheckpoint } from './checkpoint.ts';
 import type { LastValueIndex } from './last-value-index.ts';
 import type { RetainedValues } from './retained-values.ts';
@@ -30,6 +32,8 @@ const CHECKPOINT_INTERVAL_MS = 10_000;
 const TOMBSTONES_PER_SWEEP_MIN = 1024;
 
 interface Follower {
+  /** Never reset. A position in the checkpoint carries it across a restart. */
+  isInUse: boolean;
   /** The partition is read when it reaches either. */
   dueOffset: number;
   dueBytes: number;
@@ -41,6 +45,8 @@ interface Follower {
 
 export class Indexer {
   readonly index: LastValueIndex;
+  /** The log bytes that have been indexed since the start. */
+  indexedBytes = 0;
   readonly #hub: Hub;
   readonly #routing: string;
   readonly #retained: RetainedValues;
@@ -57,7 +63,8 @@ export class Indexer {
   #addingRetained: Promise<void> | undefined;
   #saving: Promise<void> | undefined;
   #backfills = 0;
-  #unsavedBytes = 0;
+  /** `indexedBytes` at the latest checkpoint. */
+  #savedBytes = 0;
   #checkpointBytes = 0;
   #savedAtMs: number;
   #isClosed = false;
@@ -75,12 +82,20 @@ export class Indexer {
       else this.#follow(topic);
     });
     for (const topic of hub.topics.list()) this.#follow(topic);
-    void this.#backfill(this.#paused(this.#restore()));
+    void this.#backfill(this.#paused(this.#restore()).then(() => retained.confirmLoaded()));
   }
 
-  /** Whether the records that existed at the start, or at a truncation, are still being read. */
+  /** Whether the records that existed at the start, at a truncation or at a first use are still being read. */
   get isBackfilling(): boolean {
     return this.#backfills > 0;
+  }
+
+  /** The committed records that the partitions in use have yet to index. */
+  get unindexedRecords(): number {
+    let count = 0;
+    for (const { partition, nextOffset } of this.index.sources.values())
+      if (this.#isInUse(partition)) count += countOffsets(partition, nextOffset, partition.lastStableOffset);
+    return count;
   }
 
   /** The offsets up to which records are committed now. */
@@ -90,11 +105,15 @@ export class Indexer {
     return ends;
   }
 
-  /** Indexes the records below `ends`. Resolves with false if a partition cannot be read. */
+  /** Indexes the records below `ends`, whose partitions are then in use. Resolves with false if one cannot be read. */
   async reach(ends: ReadonlyMap<Partition, number>): Promise<boolean> {
     await this.#pause;
     const behind = [...ends].filter(([partition, end]) => this.#isBehind(partition, end));
+    const firstUses = Number(behind.some(([partition]) => !this.#isInUse(partition)));
+    for (const partition of ends.keys()) this.#use(partition);
+    this.#backfills += firstUses;
     const results = await Promise.all(behind.map(([partition, end]) => this.#reach(partition, end)));
+    this.#backfills -= firstUses;
     while (this.#addingRetained !== undefined) await this.#addingRetained;
     if (this.#lacksRetained) {
       this.#addingRetained = this.#addRetained().finally(() => {
@@ -103,6 +122,18 @@ export class Indexer {
       await this.#addingRetained;
     }
     return !results.includes(false);
+  }
+
+  #isInUse(partition: Partition): boolean {
+    return this.#followers.get(partition)?.isInUse === true;
+  }
+
+  #use(partition: Partition): void {
+    const follower = this.#followers.get(partition);
+    if (follower === undefined || follower.isInUse) return;
+    follower.isInUse = true;
+    follower.logStartOffset = partition.logStartOffset;
+    this.#lacksRetained ||= this.index.sources.get(partition)!.position < partition.logStartOffset;
   }
 
   async #addRetained(): Promise<void> {
@@ -121,7 +152,10 @@ export class Indexer {
 
   /** Removes the rows of erased records, also from the checkpoint. Rejects if a partition cannot be read. */
   async erase({ topicIds, includes }: ErasedMessages): Promise<void> {
-    const partitions = [...this.#followers.keys()].filter(({ topicId }) => topicIds.includes(topicId));
+    await this.#pause;
+    const partitions = [...this.#followers.keys()].filter(
+      (partition) => this.#isInUse(partition) && topicIds.includes(partition.topicId),
+    );
     // A read that began before the rewrite may still add such rows.
     if (!(await this.reach(this.ends(partitions)))) throw new Error('the last values cannot be updated');
     for (let row = 1; row !== 0 && !this.#isClosed; row = this.index.erase(row, includes)) {
@@ -140,13 +174,14 @@ export class Indexer {
     this.#stopListening();
     for (const follower of this.#followers.values()) follower.stopListening();
     await this.#saving;
-    if (this.#unsavedBytes > 0) await this.#save();
+    if (this.indexedBytes > this.#savedBytes) await this.#save();
   }
 
   #follow({ internal, partitions }: TopicView): void {
     for (const partition of internal ? [] : partitions) {
       if (this.#followers.has(partition)) continue;
       const follower: Follower = {
+        isInUse: false,
         dueOffset: partition.lastStableOffset + BATCH_RECORDS,
         dueBytes: partition.byteSize + BATCH_BYTES,
         logStartOffset: partition.logStartOffset,
@@ -168,7 +203,7 @@ export class Indexer {
   /** Runs for every flush, so it only compares numbers. */
   #onAdvance(partition: Partition, follower: Follower): void {
     const { logStartOffset, lastStableOffset, byteSize } = partition;
-    if (logStartOffset !== follower.logStartOffset) {
+    if (follower.isInUse && logStartOffset !== follower.logStartOffset) {
       const { position, omittedEnd } = this.index.sources.get(partition)!;
       this.#lacksRetained ||=
         position < logStartOffset || omittedEnd > follower.logStartOffset || this.index.omitsRetained;
@@ -179,8 +214,10 @@ export class Indexer {
     if (lastStableOffset < follower.dueOffset && byteSize < follower.dueBytes) return;
     follower.dueOffset = lastStableOffset + BATCH_RECORDS;
     follower.dueBytes = byteSize + BATCH_BYTES;
-    // One caller is enough for a partition that is far behind.
-    if (follower.step === undefined) void this.#keepUp(partition);
+    if (!follower.isInUse) {
+      if (this.#retained.dependOn(partition)) void this.#backfill(undefined, partition);
+      // One caller is enough for a partition that is far behind.
+    } else if (follower.step === undefined) void this.#keepUp(partition);
   }
 
   async #keepUp(partition: Partition): Promise<void> {
@@ -258,7 +295,7 @@ export class Indexer {
         bytesMax: index.bytesMax,
       });
     if (index.newTombstones > TOMBSTONES_PER_SWEEP_MIN + index.table.size / 4) void this.#dropTombstones();
-    this.#unsavedBytes += range.end - range.start;
+    this.indexedBytes += range.end - range.start;
     if (this.#hub.clock.monotonic() - this.#savedAtMs >= CHECKPOINT_INTERVAL_MS) this.#saveIfDue();
   }
 
@@ -289,12 +326,13 @@ export class Indexer {
     void this.#backfill(this.#sweeping, partition);
   }
 
-  /** Reads one partition, or all that are far behind. The others wait for a reader, which keeps a start cheap. */
+  /** Reads one partition, or all that are in use and far behind. The others wait for a reader, which keeps a start cheap. */
   async #backfill(ready: Promise<unknown> | undefined, only?: Partition): Promise<void> {
     this.#backfills++;
     await ready;
-    const ends = [...this.ends()].filter(([partition, end]) => {
-      if (only !== undefined) return partition === only;
+    const ends = [...this.ends(only && [only])].filter(([partition, end]) => {
+      if (only !== undefined) return true;
+      if (!this.#isInUse(partition) && !this.#retained.dependOn(partition)) return false;
       const { position, nextOffset } = this.index.sources.get(partition)!;
       return end - nextOffset >= (position === 0 ? 1 : BATCH_RECORDS);
     });
@@ -333,6 +371,8 @@ export class Indexer {
       const checkpoint = await cacheFiles?.read('last-values');
       this.#checkpointBytes = checkpoint?.length ?? 0;
       if (checkpoint !== undefined) await restoreCheckpoint(checkpoint, this.index, this.#routing, topics);
+      for (const { partition, position } of this.index.sources.values())
+        if (position > 0) this.#use(partition);
     } catch (error) {
       this.#onError(error);
       for (const partition of this.#followers.keys()) this.index.addSource(partition);
@@ -342,7 +382,7 @@ export class Indexer {
 
   #saveIfDue(): void {
     const dueBytes = Math.max(CHECKPOINT_INTERVAL_BYTES, this.#checkpointBytes * CHECKPOINT_INTERVAL_FACTOR);
-    const isDue = this.#unsavedBytes >= dueBytes || this.index.needsCheckpoint;
+    const isDue = this.indexedBytes - this.#savedBytes >= dueBytes || this.index.needsCheckpoint;
     if (!isDue || this.#saving !== undefined || this.#pause !== undefined) return;
     this.#saving = this.#save().then(() => {
       this.#saving = undefined;
@@ -352,7 +392,7 @@ export class Indexer {
 
   /** If the write fails, the previous checkpoint remains valid. */
   async #save(): Promise<void> {
-    this.#unsavedBytes = 0;
+    this.#savedBytes = this.indexedBytes;
     this.index.needsCheckpoint = false;
     this.#savedAtMs = this.#hub.clock.monotonic();
     try {

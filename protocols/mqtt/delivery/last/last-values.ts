@@ -20,7 +20,6 @@ import type {
   RetainedLastValue,
   Timer,
 } from '../../../port/index.ts';
-import { countOffsets } from '../../../records/lag.ts';
 import type { MqttOptions } from '../../options.ts';
 import type { Session } from '../../sessions/live/session.ts';
 import type { Match } from '../../sessions/subscriptions/deliveries.ts';
@@ -32,6 +31,8 @@ import type { RetainedValues } from './retained-values.ts';
 import { inLogOrder, readDirectly, readFirst, visitRange } from './value-reader.ts';
 
 const REFRESH_WAIT_MS = 3000;
+/** A query waits this many times while the index makes progress, because the first one reads the whole log. */
+const REFRESH_WAITS_MAX = 8;
 /** A node of a cluster is not told before other nodes remove records, so it also indexes at this interval. */
 const CLUSTER_INTERVAL_MS = 60_000;
 /** Estimated memory of an open cut, and of each of its end offsets. */
@@ -87,8 +88,13 @@ export class LastValues implements MqttLastValues {
 
   /** The index must see a record that outdates a retained message, or that message would become the last value. */
   async #indexBeforeRemoval(ends: ReadonlyMap<Partition, number>): Promise<void> {
-    if (this.#indexer === undefined || this.retained.isEmpty) return;
-    await withDeadline(this.#options.hub.clock, REFRESH_WAIT_MS, this.#indexer.reach(ends));
+    const indexer = this.#indexer;
+    if (indexer === undefined) return;
+    const reached = this.retained.confirmLoaded().then((isLoaded) => {
+      const needed = [...ends].filter(([partition]) => !isLoaded || this.retained.dependOn(partition));
+      return needed.length === 0 || indexer.reach(new Map(needed));
+    });
+    await withDeadline(this.#options.hub.clock, REFRESH_WAIT_MS, reached);
   }
 
   #indexPeriodically(indexer: Indexer): void {
@@ -140,9 +146,7 @@ export class LastValues implements MqttLastValues {
   status(): LastValuesStatus {
     const indexer = this.#indexer;
     const { table, bytes = 0, bytesMax = this.#options.options.lastValueBytesMax } = indexer?.index ?? {};
-    let unindexedRecords = 0;
-    for (const { partition, nextOffset } of indexer?.index.sources.values() ?? [])
-      unindexedRecords += countOffsets(partition, nextOffset, partition.lastStableOffset);
+    const unindexedRecords = indexer?.unindexedRecords ?? 0;
     const gap = indexer?.isBackfilling ? 'indexing' : this.#omissions();
     return { topics: table?.size ?? 0, bytes, bytesMax, unindexedRecords, gap };
   }
@@ -162,15 +166,24 @@ export class LastValues implements MqttLastValues {
     const unconfirmed = (await this.#options.refreshOffsets(scope)) ?? [];
     const indexer = this.#indexer;
     if (indexer === undefined) return undefined;
-    const isRead = await withDeadline(
-      this.#options.hub.clock,
-      REFRESH_WAIT_MS,
-      indexer.reach(indexer.ends(scope.partitions)),
-    );
+    const isRead = await this.#awaitProgress(indexer, indexer.ends(scope.partitions));
     if (isRead === 'deadline' || indexer !== this.#indexer)
       return unconfirmed.length > 0 ? 'unavailable' : 'indexing';
     const isClosed = scope.partitions.some(({ openError }) => openError !== undefined);
     return !isRead || isClosed || unconfirmed.length > 0 ? 'unavailable' : this.#omissions(scope);
+  }
+
+  async #awaitProgress(
+    indexer: Indexer,
+    ends: ReadonlyMap<Partition, number>,
+  ): Promise<boolean | 'deadline'> {
+    const reached = indexer.reach(ends);
+    for (let waits = 1; ; waits++) {
+      const { indexedBytes } = indexer;
+      const isRead = await withDeadline(this.#options.hub.clock, REFRESH_WAIT_MS, reached);
+      if (isRead !== 'deadline' || waits === REFRESH_WAITS_MAX) return isRead;
+      if (!indexer.isBackfilling || indexer.indexedBytes === indexedBytes) return isRead;
+    }
   }
 
   find({ principal, search, isCancelled, ...query }: LastValueQuery): Promise<LastValue[]> {

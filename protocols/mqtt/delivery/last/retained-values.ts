@@ -1,5 +1,5 @@
 // The retained messages as the last values see them. One stands in for its record once that has left the log.
-import type { LastValue } from '../../../port/index.ts';
+import type { LastValue, Partition } from '../../../port/index.ts';
 import type { Origin } from '../../sessions/subscriptions/log-source.ts';
 import type { StoredParts } from '../../wire/records/message-view.ts';
 
@@ -14,7 +14,8 @@ export interface RetainedValue {
 }
 
 export interface RetainedValues {
-  readonly isEmpty: boolean;
+  /** Whether a record of the partition can outdate a loaded message. */
+  dependOn(partition: Partition): boolean;
   /** A node of a cluster loads the retained messages in the background. Resolves with whether it has them all. */
   confirmLoaded(): Promise<boolean>;
   /** True for every topic until {@link confirmLoaded} has succeeded. */

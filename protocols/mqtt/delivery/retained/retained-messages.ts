@@ -152,6 +152,10 @@ export class RetainedMessages {
     return this.#table.index.size;
   }
 
+  get coveringFilters(): readonly string[] {
+    return this.#table.index.coveringFilters;
+  }
+
   get indexVersion(): number {
     return this.#table.index.version;
   }

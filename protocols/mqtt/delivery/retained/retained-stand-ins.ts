@@ -1,6 +1,8 @@
 // Offers the retained messages to the last values, in place of records that have left the log.
 import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
-import type { Hub, LastValue } from '../../../port/index.ts';
+import { mappingOf } from '../../../mapping/hub-mapping.ts';
+import type { Scope } from '../../../mapping/scopes.ts';
+import type { Hub, LastValue, Partition } from '../../../port/index.ts';
 import type { RecordPosition, RetainedValue, RetainedValues } from '../last/retained-values.ts';
 import type { RetainedMessages } from './retained-messages.ts';
 import { encodeTopic } from './retained-record.ts';
@@ -12,14 +14,19 @@ export class RetainedStandIns implements RetainedValues {
   readonly #retained: RetainedMessages;
   readonly #hub: Hub;
   #isLoaded = false;
+  #covered: { readonly filters: readonly string[]; readonly scope: Scope } | undefined;
 
   constructor(retained: RetainedMessages, hub: Hub) {
     this.#retained = retained;
     this.#hub = hub;
   }
 
-  get isEmpty(): boolean {
-    return this.#isLoaded && this.#retained.count === 0;
+  dependOn(partition: Partition): boolean {
+    if (this.#retained.count === 0) return false;
+    const filters = this.#retained.coveringFilters;
+    if (this.#covered?.filters !== filters)
+      this.#covered = { filters, scope: mappingOf(this.#hub).scopes.of(filters) };
+    return this.#covered.scope.has(partition);
   }
 
   async confirmLoaded(): Promise<boolean> {

@@ -9,6 +9,7 @@ import { indexBytesOf, RetainedUsage } from './retained-usage.ts';
 
 /** Maximum cached results of `find`. A publish looks its topic up before and after its flush. */
 const FOUND_NODES_MAX = 16_384;
+const COVERING_FILTERS_MAX = 256;
 
 /** The topic-partition that a retained message was published to. */
 export interface SourcePartition {
@@ -73,6 +74,7 @@ export class TopicIndex {
   readonly #expiringNodes = new Set<Node>();
   /** Recent results of `find`. Every node here has an entry, and is therefore in the tree. */
   readonly #foundNodes = new Map<string, Node>();
+  #coveringFilters: readonly string[] | undefined;
   #size = 0;
   #version = 0;
   #retainedBytes = 0;
@@ -96,6 +98,14 @@ export class TopicIndex {
     return this.#retainedBytes;
   }
 
+  /** Filters that together match every topic. The same array until a topic has a new first level. */
+  get coveringFilters(): readonly string[] {
+    const levels = this.#root.children ?? NO_CHILDREN;
+    this.#coveringFilters ??=
+      levels.size > COVERING_FILTERS_MAX ? ['#'] : Array.from(levels.keys(), (level) => `${level}/#`);
+    return this.#coveringFilters;
+  }
+
   find(topic: string): RetainedTopic | undefined {
     return this.#foundNodes.get(topic) ?? this.#findInTree(topic);
   }
@@ -113,6 +123,7 @@ export class TopicIndex {
   /** `topic` is kept, so it should not be a substring of a longer string. */
   set(topic: string, entry: RetainedEntry): void {
     let node = this.#root;
+    if (node.children?.has(levelAt(topic, 0)) !== true) this.#coveringFilters = undefined;
     do node = childToward(node, topic);
     while (node.name.length < topic.length);
     this.replace(node, entry);

@@ -33,8 +33,8 @@ export async function start(toml = '') {
     page,
     connect: (fields = {}, version: 4 | 5 = 5) => connect(hub.mqttPort, fields, version),
     async values(filter = '#') {
-      const { items, isPartial } = await page(filter, '&limit=1000');
-      expect(isPartial).toBe(false);
+      const { items, partialReason } = await page(filter, '&limit=1000');
+      expect(partialReason).toBeNull();
       return Object.fromEntries(items.map(({ topic, value }) => [topic, value]));
     },
     async publish(messages: Record<string, string>, fields = {}) {

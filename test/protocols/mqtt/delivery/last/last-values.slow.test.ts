@@ -182,7 +182,7 @@ test('switching the setting on finds old values, and says so meanwhile', async (
   await hub.publish({ 'a/old': '1' });
   const { promise: released, resolve: release } = withResolvers();
   const { read } = HubPartition.prototype;
-  const spy = vi.spyOn(HubPartition.prototype, 'read').mockImplementation(async function (
+  using _slowDisk = vi.spyOn(HubPartition.prototype, 'read').mockImplementation(async function (
     this: HubPartition,
     options,
   ) {
@@ -191,12 +191,12 @@ test('switching the setting on finds old values, and says so meanwhile', async (
     return read.call(this, options);
   });
   await hub.restart('');
-  expect(await (await fetch(`${hub.current().adminUrl}/metrics`)).text()).toContain(
-    'polylog_mqtt_last_values_partial{reason="indexing"} 1',
-  );
+  const values = hub.values();
+  await expect
+    .poll(async () => (await fetch(`${hub.current().adminUrl}/metrics`)).text())
+    .toContain('polylog_mqtt_last_values_partial{reason="indexing"} 1');
   release();
-  spy.mockRestore();
-  expect(await hub.values()).toEqual({ 'a/old': '1' });
+  expect(await values).toEqual({ 'a/old': '1' });
 });
 
 function withResolvers() {

@@ -111,11 +111,11 @@ test('every node of a cluster has the same values, also without a replica and af
   // Only the leader is told before the deletion, so the other nodes rely on their timers.
   for (const { broker } of cluster.nodes) {
     await broker.hub.cluster.multiNode!.dataPlane.refreshOffsets();
-    expect(broker.messaging!.lastValues.status().unindexedRecords).toBeGreaterThan(0);
+    expect(broker.messaging!.lastValues.status().topics).toBe(0);
   }
   for (const [delayMs, callback] of [...setTimer.mock.calls]) if (delayMs === 60_000) callback();
   for (const { broker } of cluster.nodes)
-    await expect.poll(() => broker.messaging!.lastValues.status().unindexedRecords).toBe(0);
+    await expect.poll(() => broker.messaging!.lastValues.status().topics).toBe(5);
   await deleteAll(cluster.leaderOf('a'));
   for (const node of cluster.nodes) {
     await expect.poll(() => values(node)).toEqual(EXPECTED);
