@@ -200,6 +200,8 @@ it('keeps up with retention, compaction and both indexes while bulk work fills e
   };
   const expiring = await create('expiring', { 'retention.bytes': '524288' });
   const compacted = await create('compacted', { 'cleanup.policy': 'compact' });
+  // The last-value index follows only the topics that a reader has needed.
+  await broker.messaging!.lastValues.refresh();
   let isLoaded = true;
   const saturate = async (kind: WorkKind) => {
     while (isLoaded) if (!mayRun(kind, 'greedy')) await nextSlice(kind, 'greedy');

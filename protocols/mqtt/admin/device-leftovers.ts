@@ -15,7 +15,8 @@ export async function countLeftovers(
   const principal = inProcessPrincipal('');
   const topics = new Set<string>();
   for (const filter of deviceTopicsOf(hub.settings).ownFilters(name)) {
-    await lastValues.refresh(filter);
+    // The first use of a large log can outlast one wait, and a count of zero would free the name.
+    while ((await lastValues.refresh(filter)) === 'indexing');
     for (const value of await lastValues.find({ filter, principal, limit: Number.POSITIVE_INFINITY }))
       if (value.valueBytes > 0 && storedAtMs(hub, value) <= removedAtMs) topics.add(value.topic);
   }

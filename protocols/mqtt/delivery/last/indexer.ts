@@ -110,7 +110,13 @@ export class Indexer {
     await this.#pause;
     const behind = [...ends].filter(([partition, end]) => this.#isBehind(partition, end));
     const firstUses = Number(behind.some(([partition]) => !this.#isInUse(partition)));
-    for (const partition of ends.keys()) this.#use(partition);
+    for (const [partition, end] of ends) {
+      // A removal needs only the oldest records. Later callers extend their wait only during a backfill.
+      const restEnd = partition.lastStableOffset - BATCH_RECORDS;
+      if (!this.#isInUse(partition) && end < restEnd && this.#isBehind(partition, restEnd))
+        void this.#backfill(undefined, partition);
+      this.#use(partition);
+    }
     this.#backfills += firstUses;
     const results = await Promise.all(behind.map(([partition, end]) => this.#reach(partition, end)));
     this.#backfills -= firstUses;

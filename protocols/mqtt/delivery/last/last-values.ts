@@ -94,7 +94,7 @@ export class LastValues implements MqttLastValues {
       const needed = [...ends].filter(([partition]) => !isLoaded || this.retained.dependOn(partition));
       return needed.length === 0 || indexer.reach(new Map(needed));
     });
-    await withDeadline(this.#options.hub.clock, REFRESH_WAIT_MS, reached);
+    await this.#awaitProgress(indexer, reached, Number.POSITIVE_INFINITY);
   }
 
   #indexPeriodically(indexer: Indexer): void {
@@ -166,7 +166,8 @@ export class LastValues implements MqttLastValues {
     const unconfirmed = (await this.#options.refreshOffsets(scope)) ?? [];
     const indexer = this.#indexer;
     if (indexer === undefined) return undefined;
-    const isRead = await this.#awaitProgress(indexer, indexer.ends(scope.partitions));
+    const reached = indexer.reach(indexer.ends(scope.partitions));
+    const isRead = await this.#awaitProgress(indexer, reached, REFRESH_WAITS_MAX);
     if (isRead === 'deadline' || indexer !== this.#indexer)
       return unconfirmed.length > 0 ? 'unavailable' : 'indexing';
     const isClosed = scope.partitions.some(({ openError }) => openError !== undefined);
@@ -175,13 +176,13 @@ export class LastValues implements MqttLastValues {
 
   async #awaitProgress(
     indexer: Indexer,
-    ends: ReadonlyMap<Partition, number>,
+    reached: Promise<boolean>,
+    waitsMax: number,
   ): Promise<boolean | 'deadline'> {
-    const reached = indexer.reach(ends);
     for (let waits = 1; ; waits++) {
       const { indexedBytes } = indexer;
       const isRead = await withDeadline(this.#options.hub.clock, REFRESH_WAIT_MS, reached);
-      if (isRead !== 'deadline' || waits === REFRESH_WAITS_MAX) return isRead;
+      if (isRead !== 'deadline' || waits === waitsMax) return isRead;
       if (!indexer.isBackfilling || indexer.indexedBytes === indexedBytes) return isRead;
     }
   }

@@ -69,24 +69,69 @@ test.each([256, 257])('retained messages under %i first levels are all followed'
   expect(await hub.values(topics.at(-1))).toEqual({});
 });
 
-test('the first query waits for a log that takes longer than an ordinary wait', async () => {
-  const hub = await start();
-  for (const value of ['first', 'second']) await fill(hub, 'a', value);
-  for (let count = 0; count < 20; count++)
-    await (await hub.producer()).send({ topic: 'a', messages: [{ key: 'a/0', value: 'x'.repeat(300_000) }] });
+/** Writes a log that takes over four seconds to index with {@link slowIndexing}. */
+async function fillLarge(hub) {
+  const producer = await hub.producer();
+  for (let count = 0; count < 22; count++)
+    await producer.send({ topic: 'a', messages: [{ key: 'a/0', value: 'x'.repeat(300_000) }] });
   await fill(hub, 'a', 'last');
+}
+
+function slowIndexing(onRead = () => {}) {
   const { read } = HubPartition.prototype;
-  const gaps = new Set();
-  using _slowDisk = vi.spyOn(HubPartition.prototype, 'read').mockImplementation(async function (
+  return vi.spyOn(HubPartition.prototype, 'read').mockImplementation(async function (
     this: HubPartition,
     options,
   ) {
     if (this.topic === 'a' && options.upTo === 'lastStable') {
       await sleep(200);
-      gaps.add(status(hub).gap);
+      onRead();
     }
     return read.call(this, options);
   });
+}
+
+test('the first query waits for a log that takes longer than an ordinary wait', async () => {
+  const hub = await start();
+  await fillLarge(hub);
+  const gaps = new Set();
+  using _slowDisk = slowIndexing(() => void gaps.add(status(hub).gap));
   expect(await hub.values()).toEqual({ 'a/0': 'last', 'a/1': 'last' });
   expect(gaps).toContain('indexing');
+});
+
+test('a removal waits until a large log has been indexed for its first retained messages', async () => {
+  const hub = await start();
+  await fillLarge(hub);
+  await hub.publish({ 'a/0': 'online', 'a/1': 'online' }, RETAIN);
+  await hub.publish({ 'a/0': 'offline' });
+  using _slowDisk = slowIndexing();
+  await deleteAll(hub, 'a');
+  expect(await hub.values()).toEqual({ 'a/1': 'online' });
+});
+
+test('a removal of the oldest records starts the index for the whole partition', async () => {
+  const hub = await start();
+  await fillLarge(hub);
+  await hub.publish({ 'a/0': 'online' }, RETAIN);
+  for (const log of hub.current().broker.hub.topics.get('a').partitions)
+    await log.deleteRecords(Math.min(1, log.highWatermark));
+  await settled(hub, 2);
+});
+
+test('the leftovers of a removed device are counted only once the index is complete', async () => {
+  const hub = await start();
+  await hub.publish({ 'readings/sold/level': '1' });
+  const { devices, lastValues } = hub.current().broker.messaging!;
+  const { refresh } = lastValues;
+  const waited = new Set();
+  using _timeouts = vi.spyOn(lastValues, 'refresh').mockImplementation(async (filter) => {
+    if (waited.has(filter)) return refresh.call(lastValues, filter);
+    waited.add(filter);
+    return 'indexing';
+  });
+  expect(await devices.countLeftovers('sold', Number.MAX_SAFE_INTEGER)).toEqual({
+    retained: 0,
+    lastValues: 1,
+  });
 });
