@@ -2,7 +2,7 @@
 import type { DeviceRole, DeviceTemplates, HubSettings } from '../port/index.ts';
 import { intersects, type Pattern } from './pattern.ts';
 import { coversFilter, filterPattern } from './reach.ts';
-import { isTopicName, matchesAny, matchesLevels } from './topic-filter.ts';
+import { isTopicName, matchesAny, matchesFilter } from './topic-filter.ts';
 
 export const NAME_LEVEL = '{user}';
 
@@ -55,16 +55,15 @@ export class DeviceTopics {
 
   /** Whether the topic is a broadcast, or a command to any device or group. */
   isCommand(topic: string): boolean {
-    const levels = topic.split('/');
-    return this.allCommandFilters.some((filter) => matchesLevels(filter, levels));
+    return matchesAny(this.allCommandFilters, topic);
   }
 
   /** The name of a command's device, `@GROUP` or `@all`. Undefined if the topic is not that of a command. */
   targetOf(topic: string): string | undefined {
     const levels = topic.split('/');
-    if (this.templates.broadcasts.some((filter) => matchesLevels(filter, levels))) return ALL;
+    if (matchesAny(this.templates.broadcasts, topic)) return ALL;
     const index = this.templates.commands.findIndex((_, at) =>
-      matchesLevels(this.allCommandFilters[at]!, levels),
+      matchesFilter(this.allCommandFilters[at]!, topic),
     );
     return index < 0 ? undefined : levels[this.#nameLevels[index]!];
   }

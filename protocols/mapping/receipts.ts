@@ -2,7 +2,7 @@
 
 import type { HubSettings } from '../port/index.ts';
 import { VIA_PROPERTY } from './bridge-names.ts';
-import { matchesLevels } from './topic-filter.ts';
+import { matchesAny } from './topic-filter.ts';
 import { isMqttUtf8 } from './utf8.ts';
 
 export const RECEIPT_HEADER = Buffer.from('polylog.receipt');
@@ -20,6 +20,5 @@ export function isReceiptId(bytes: Buffer, start: number, end: number): boolean 
 /** Whether `mqtt.receipts_for` covers the topic. */
 export function getsReceipts({ receiptFilters }: HubSettings, mqttTopic: string): boolean {
   if (receiptFilters === undefined) return true;
-  const levels = mqttTopic.split('/');
-  return receiptFilters.some((filter) => matchesLevels(filter, levels));
+  return matchesAny(receiptFilters, mqttTopic);
 }

@@ -76,39 +76,23 @@ export const SLASH = 0x2f;
 
 /** Topic matching as defined in section 4.7. */
 export function matchesFilter(filter: string, topic: string): boolean {
-  return matchesLevels(filter, levelsOf(topic));
+  const first = filter.charCodeAt(0);
+  // [MQTT-4.7.2-1]
+  if ((first === PLUS || first === HASH) && topic.startsWith('$')) return false;
+  let at = 0;
+  for (let index = 0; index < filter.length; index++) {
+    const code = filter.charCodeAt(index);
+    if (code === HASH) return true;
+    if (code === PLUS) {
+      const end = topic.indexOf('/', at);
+      at = end < 0 ? topic.length : end;
+    } else if (at === topic.length)
+      return code === SLASH && filter.endsWith('#') && index === filter.length - 2;
+    else if (code !== topic.charCodeAt(at++)) return false;
+  }
+  return at === topic.length;
 }
 
 export function matchesAny(filters: readonly string[], topic: string): boolean {
   return filters.some((filter) => matchesFilter(filter, topic));
-}
-
-let latest: { readonly topic: string; readonly levels: readonly string[] } = { topic: '', levels: [''] };
-
-/** Remembers the latest topic, because a fan-out tests it against the filters of every recipient. */
-export function levelsOf(topic: string): readonly string[] {
-  if (topic !== latest.topic) latest = { topic, levels: topic.split('/') };
-  return latest.levels;
-}
-
-/** Like {@link matchesFilter}, for a topic that is tested against many filters. */
-export function matchesLevels(filter: string, topicLevels: readonly string[]): boolean {
-  const { length } = filter;
-  const first = filter.charCodeAt(0);
-  // [MQTT-4.7.2-1]
-  if ((first === PLUS || first === HASH) && topicLevels[0]!.startsWith('$')) return false;
-  let at = 0;
-  for (let depth = 0; depth < topicLevels.length; depth++) {
-    if (at > length) return false;
-    const level = topicLevels[depth]!;
-    const code = at < length ? filter.charCodeAt(at) : SLASH;
-    if (code === HASH) return true;
-    if (code === PLUS) at++;
-    else if (level.length === 1 ? code === level.charCodeAt(0) : filter.startsWith(level, at))
-      at += level.length;
-    else return false;
-    if (at < length && filter.charCodeAt(at) !== SLASH) return false;
-    at++;
-  }
-  return at > length || filter.charCodeAt(at) === HASH;
 }

@@ -3,7 +3,7 @@
 import { DEVICE_LEVEL } from '../../../protocols/access/customers.ts';
 import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import { coversFilter } from '../../../protocols/mapping/reach.ts';
-import { matchesLevels } from '../../../protocols/mapping/topic-filter.ts';
+import { matchesFilter } from '../../../protocols/mapping/topic-filter.ts';
 import type { Hub } from '../../../protocols/port/index.ts';
 import { widestLevels } from '../../security/rules/filter-index.ts';
 
@@ -21,7 +21,7 @@ export class DeviceFilters {
   /** A device's name is a whole level of each of its filters. */
   devicesOf(topic: string): string[] {
     const levels = topic.split('/');
-    return levels.filter((level) => this.#byName.get(level)?.some((each) => matchesLevels(each, levels)));
+    return levels.filter((level) => this.#byName.get(level)?.some((each) => matchesFilter(each, topic)));
   }
 }
 

@@ -1,6 +1,6 @@
 // Decides which messages an erasure covers: those on a device's own topics, up to its cutoff.
 import { fillName } from '../../../protocols/mapping/device-topics.ts';
-import { matchesLevels } from '../../../protocols/mapping/topic-filter.ts';
+import { matchesFilter } from '../../../protocols/mapping/topic-filter.ts';
 import type { Hub } from '../../../protocols/port/index.ts';
 import { correctedMs } from '../../../storage/base/wall-time.ts';
 import type { Cutoff } from './records.ts';
@@ -50,7 +50,7 @@ export class Selection {
     const levels = mqttTopic.split('/');
     for (const level of levels) {
       const device = this.#byName.get(level);
-      if (device?.filters.some((filter) => matchesLevels(filter, levels))) return device.target;
+      if (device?.filters.some((filter) => matchesFilter(filter, mqttTopic))) return device.target;
     }
     return undefined;
   }

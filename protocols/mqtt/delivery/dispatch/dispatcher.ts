@@ -5,7 +5,7 @@ import { assert } from '../../../../storage/base/assert.ts';
 import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
 import type { Mappings } from '../../../mapping/mappings.ts';
 import type { KafkaTopicName } from '../../../mapping/reverse-mapping.ts';
-import { matchesLevels } from '../../../mapping/topic-filter.ts';
+import { matchesFilter } from '../../../mapping/topic-filter.ts';
 import type { Hub, Partition, RecordCursor, RecordRange, TailerHandle } from '../../../port/index.ts';
 import type { MqttCounters } from '../../counters.ts';
 import type { Session, SessionSubscription } from '../../sessions/live/session.ts';
@@ -562,10 +562,9 @@ export class Dispatcher implements LogSource {
   #boundedMatchAt(match: Match<Session>, offset: number): BoundedMatch {
     if (this.#boundedMatch?.match === match && offset < this.#boundedMatch.endOffset)
       return this.#boundedMatch;
-    const levels = match.topic.split('/');
     const current = this.#tree.find(match.topic).subscriptions;
     const ended = this.#endedSubscriptions.filter(
-      ({ subscription, end }) => offset < end && matchesLevels(subscription.filter, levels),
+      ({ subscription, end }) => offset < end && matchesFilter(subscription.filter, match.topic),
     );
     this.#steps += this.#endedSubscriptions.length + current.length;
     let endOffset = ended.reduce((lowest, { end }) => Math.min(lowest, end), this.#lastBoundaryOffset);

@@ -6,7 +6,7 @@ import { ByteKeyedCache } from '../../../mapping/byte-keyed-cache.ts';
 import type { Mappings } from '../../../mapping/mappings.ts';
 import { NO_MAPPINGS } from '../../../mapping/mappings.ts';
 import { DEFAULT_QOS } from '../../../mapping/record-topic.ts';
-import { levelsOf, matchesLevels } from '../../../mapping/topic-filter.ts';
+import { matchesFilter } from '../../../mapping/topic-filter.ts';
 import type { QoS } from '../../wire/packets/publish.ts';
 import type { Subscription, SubscriptionTree } from './subscription-tree.ts';
 
@@ -194,9 +194,8 @@ export function scanSubscriptions<Subscriber, Item extends Subscription<Subscrib
   isIncluded: (subscription: Item) => boolean = () => true,
   matching: Item[] = [],
 ): Delivery<Subscriber> | undefined {
-  const levels = levelsOf(topic);
   for (const subscription of subscriptions.values())
-    if (matchesLevels(subscription.filter, levels) && isIncluded(subscription)) matching.push(subscription);
+    if (matchesFilter(subscription.filter, topic) && isIncluded(subscription)) matching.push(subscription);
   return mergeSubscriptions<Subscriber>(matching)[0];
 }
 

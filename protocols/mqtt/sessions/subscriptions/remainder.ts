@@ -1,5 +1,5 @@
 // The records that subscriptions had yet to receive when an UNSUBSCRIBE ended them.
-import { matchesLevels } from '../../../mapping/topic-filter.ts';
+import { matchesFilter } from '../../../mapping/topic-filter.ts';
 import type { LogSource, Remainder, StartedSubscription } from './log-source.ts';
 import { hasStarted } from './session-subscription.ts';
 
@@ -12,12 +12,11 @@ export function matchRemainders(
   source: LogSource,
   offset: number,
 ): StartedSubscription[] {
-  const levels = topic.split('/');
   return remainders.flatMap(({ subscriptions, ranges }) => {
     const range = ranges.get(source);
     if (range === undefined || offset < range.from || offset >= range.to) return [];
     return subscriptions.filter(
-      (each) => matchesLevels(each.filter, levels) && hasStarted(each, source, offset),
+      (each) => matchesFilter(each.filter, topic) && hasStarted(each, source, offset),
     );
   });
 }

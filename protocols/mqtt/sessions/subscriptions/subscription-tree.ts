@@ -6,7 +6,7 @@
 
 import { FairShare } from '../../../../storage/base/fair-share.ts';
 import type { Owner } from '../../../access/owners.ts';
-import { levelCount, matchesLevels } from '../../../mapping/topic-filter.ts';
+import { levelCount, matchesFilter } from '../../../mapping/topic-filter.ts';
 import { detached, stringBytes } from '../../wire/limits/strings.ts';
 import type { QoS } from '../../wire/packets/publish.ts';
 import { FilterShapes } from './filter-shapes.ts';
@@ -165,11 +165,9 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
   /** Returns all matching subscriptions, in no particular order. Unlike {@link find}, its cost has no small bound. */
   match(topic: string): Item[] {
     const { subscriptions, deferred } = this.#findAll(topic);
-    const levels = topic.split('/');
     for (const bySubscriber of deferred)
       for (const byFilter of bySubscriber.values())
-        for (const item of byFilter.values())
-          if (matchesLevels(item.filter, levels)) subscriptions.push(item);
+        for (const item of byFilter.values()) if (matchesFilter(item.filter, topic)) subscriptions.push(item);
     return subscriptions;
   }
 
