@@ -111,7 +111,7 @@ export class ArrivalClock {
     const { lagging } = this;
     const earliestMs = lagging !== undefined && stamp > lagging.afterStamp ? lagging.untilMs : 0;
     const timeMs = Math.max(earliestMs, Math.floor(stamp / STAMPS_PER_MS - this.#leads.leadMsAt(stamp)));
-    const nowMs = this.#clock.now();
+    const nowMs = this.#nowMs;
     // A time in the future is from before the clock was set back.
     return timeMs > nowMs ? Math.min(nowMs, messageTimeMs(this.#clock, timeMs)) : timeMs;
   }

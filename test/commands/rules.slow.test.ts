@@ -272,6 +272,17 @@ test.each([
   },
 );
 
+test('a long queue is read from its own end, although the log continues with the commands of another device', async () => {
+  const fleet = await start(DEFAULT, 'gw', 'other');
+  await send(fleet, 'gw/level', numbers(2048));
+  await send(fleet, 'other/level', numbers(2048));
+  const additions = spyOn(Backlog.prototype, 'add');
+  const device = await wakeSlowly(fleet, 'gw');
+  await expectCommands(device, '0');
+  expect(additions).toHaveBeenCalledTimes(32);
+  expect(await drain(fleet, device, 'gw')).toEqual(numbers(2047, 1));
+});
+
 /** Takes the rest of the node's memory for topics, and lets another backlog ask for it. Resolves once it has some. */
 async function compete(fleet: Fleet, memory: Semaphore) {
   await memory.acquire(undefined, SHARED_TOPICS_MAX - memory.bytes);

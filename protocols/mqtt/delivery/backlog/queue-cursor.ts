@@ -1,3 +1,4 @@
+import { partitionPoint } from '../../../../storage/base/binary-search.ts';
 import type { LogSource } from '../../sessions/subscriptions/log-source.ts';
 import { StampedItem } from '../order/stamp-heap.ts';
 import type { SearchWindow } from './queue-search.ts';
@@ -87,6 +88,24 @@ export class QueueCursor extends StampedItem {
     if (offset >= offlineEnd) return false;
     if (!window?.isExact || !window.covers(offset) || window.to < offlineEnd) return true;
     return window.count(offset, offlineEnd, 'all') > window.count(offset, offlineEnd, 'queued');
+  }
+
+  /** The QoS 1 and 2 messages that the window still lists. */
+  get listedCount(): number {
+    const { window, offset } = this;
+    return window?.covers(offset) ? window.count(offset, window.to, 'queued') : 0;
+  }
+
+  /** The offset of about the last of `parts` equal parts of the queue. The log may end with the messages of others. */
+  lastPartStart(parts: number): number {
+    const { window, offset, end } = this;
+    if (!window?.covers(offset) || window.to < this.offlineEnd)
+      return end - Math.ceil((end - offset) / parts);
+    const count = Math.ceil(this.listedCount / parts);
+    return (
+      offset +
+      partitionPoint(window.to - offset, (at) => window.count(offset + at, window.to, 'queued') > count)
+    );
   }
 
   /** The first of the listed {@link stops} that has not been passed, or infinity. */

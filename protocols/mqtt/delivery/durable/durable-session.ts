@@ -435,7 +435,10 @@ export class DurableSession implements SessionPersistence {
     const inFlight: StoredInFlight[] = [];
     for (const [packetId, awaited] of this.#session.inFlight.awaited()) {
       const position = this.#positions.get(packetId);
-      if (position !== undefined) inFlight.push({ packetId, awaited, ...position });
+      if (position === undefined) continue;
+      // A spread is several times slower, and a write can have a thousand of these.
+      const { topicId, partition, offset, retain, wantsReceipt, commandSends } = position;
+      inFlight.push({ packetId, awaited, topicId, partition, offset, retain, wantsReceipt, commandSends });
     }
     const waiting = this.#session.commands?.held.toStored() ?? [];
     const held = this.#isQueueOnly ? [...unacknowledgedCommands(inFlight), ...waiting] : waiting;

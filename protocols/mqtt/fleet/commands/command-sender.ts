@@ -120,7 +120,6 @@ export class CommandSender {
     isNext: boolean,
   ): Fate | 'wait' {
     const { message, stamp } = record;
-    const topic = message.topicName;
     const claim = delivery && this.#claimOf(record, delivery);
     const lifetime = (delivery === undefined ? this.#latestLifetime : claim?.lifetime) ?? this.#lifetime;
     this.#isClaimed = claim !== undefined;
@@ -133,9 +132,11 @@ export class CommandSender {
     const command = isForMqtt ? commandOf(this.#context.hub, record) : this.retained.commandOf(record);
     if (command === 'wait') return command;
     const isQueued = isForMqtt && qos > 0 && !this.#context.queue.isTransient;
-    const state = this.lookAhead.stateOf(topic);
-    const isOwed = this.owed.has(topic) || (!isNext && state?.first !== undefined);
     const isOverdue = !!lifetime?.hasEnded(stamp, isQueued);
+    // Being owed only saves a command, so most need no lookup of their topic.
+    if (fateOf(command, { wasOffline, isOwed: false, isOverdue }, undefined) === 'send') return 'send';
+    const state = this.lookAhead.stateOf(message.topicName);
+    const isOwed = this.owed.has(message.topicName) || (!isNext && state?.first !== undefined);
     const fate = fateOf(command, { wasOffline, isOwed, isOverdue }, state);
     if (fate === 'expired' && command.expiry === 'none' && lifetime!.isDefault(stamp, isQueued))
       this.#context.expiredByDefault.add(this.#session.clientId);

@@ -96,7 +96,8 @@ export class LookAhead {
     if (hasLater(record, this.stateOf(record.message.topicName)?.newestPlain)) return true;
     if (this.#parts === 1 && (wasFresh || !this.#isComplete || this.#covers(record, isSending))) return true;
     const parts = this.#backlog ? Math.ceil(this.#parts / TAIL_GROWTH) : TAIL_GROWTH ** 2;
-    void this.#start(isSending, this.#owed.isEmpty && this.#cursors.some(isLong) ? parts : 1);
+    const isLong = this.#cursors.some(({ listedCount }) => listedCount > TAIL_ONLY_MIN);
+    void this.#start(isSending, this.#owed.isEmpty && isLong ? parts : 1);
     return false;
   }
 
@@ -208,8 +209,10 @@ export class LookAhead {
 
   #startIn(log: Partition, parts: number): number {
     const source = this.#context.dispatchers.sourceOf(log);
-    const offset = source ? sessionCursor(this.#session, source) : log.highWatermark;
-    return Math.max(offset, log.highWatermark - Math.ceil((log.highWatermark - offset) / parts));
+    const cursor = parts > 1 ? this.#cursors.find((each) => each.source === source) : undefined;
+    return (
+      cursor?.lastPartStart(parts) ?? (source ? sessionCursor(this.#session, source) : log.highWatermark)
+    );
   }
 
   #release(): void {
@@ -217,8 +220,4 @@ export class LookAhead {
     this.#context.sharedTopics.release(this.#charge);
     this.#charge = 0;
   }
-}
-
-function isLong({ window, offset }: QueueCursor): boolean {
-  return window?.covers(offset) === true && window.count(offset, window.to, 'queued') > TAIL_ONLY_MIN;
 }
