@@ -63,7 +63,8 @@ export async function encodeCheckpoint(index: LastValueIndex, routing: string): 
 }
 
 /**
- * Fills an index that has its sources but no rows. Does nothing if the routing has changed.
+ * Fills an index that has its sources but no rows. If the routing has changed, it restores only the rows whose
+ * records have left the log, because nothing else shows that they outdate a retained message.
  * @throws RecordUnreadable
  */
 export async function restoreCheckpoint(
@@ -74,8 +75,8 @@ export async function restoreCheckpoint(
 ): Promise<void> {
   const { parser } = openRecord(checkpoint, VERSION);
   const storedRouting = parser.string();
-  const hasStamps = storedRouting === routing + WITH_STAMPS;
-  if (!hasStamps && storedRouting !== routing) return;
+  const hasStamps = storedRouting.endsWith(WITH_STAMPS);
+  const hasSameRouting = storedRouting === (hasStamps ? routing + WITH_STAMPS : routing);
   const hasMoreMemory = parser.integer() < index.bytesMax;
   const sourceById = new Map<number, Source>();
   for (let remaining = parser.count(6); remaining > 0; remaining--) {
@@ -87,8 +88,12 @@ export async function restoreCheckpoint(
       batchEpoch: parser.integer() - 1,
       omittedEnd: parser.integer(),
     };
-    if (source === undefined || (hasMoreMemory && stored.omittedEnd > source.partition.logStartOffset))
-      continue;
+    if (source === undefined) continue;
+    const { logStartOffset } = source.partition;
+    if (!hasSameRouting || (hasMoreMemory && stored.omittedEnd > logStartOffset)) {
+      stored.position = Math.min(stored.position, logStartOffset);
+      stored.omittedEnd = 0;
+    }
     sourceById.set(id, Object.assign(source, stored, { savedPosition: stored.position }));
   }
   for (let count = 1; parser.remaining > 0; count++) {
@@ -102,6 +107,6 @@ export async function restoreCheckpoint(
       stamp: hasStamps ? parser.integer() : 0,
     };
     const user = parser.byte() === 1 ? parser.string() : undefined;
-    if (source !== undefined) index.restore(source, name, state, user);
+    if (source !== undefined && state.offset < source.position) index.restore(source, name, state, user);
   }
 }

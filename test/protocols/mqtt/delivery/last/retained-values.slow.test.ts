@@ -72,6 +72,21 @@ test('retention at a start does not uncover a retained message that a record of 
   expect(await hub.values('a/#')).toEqual(EXPECTED);
 });
 
+test('a change to the mapping does not uncover an outdated retained message', async () => {
+  const rule = '[[mapping]]\nmatch = "plant/#"\ntopic = "meters"\n';
+  const hub = await start();
+  await publishStates(hub.current().mqttPort);
+  await deleteAll(hub.current());
+  expect(await hub.values('a/#')).toEqual(EXPECTED);
+  await hub.publish({ 'a/new': '1' });
+  await hub.restart(rule);
+  expect(await hub.values('a/#')).toEqual({ ...EXPECTED, 'a/new': '1' });
+  await hub.reload('');
+  expect(await hub.values('a/#')).toEqual({ ...EXPECTED, 'a/new': '1' });
+  await hub.restart('');
+  expect(await hub.values('a/#')).toEqual({ ...EXPECTED, 'a/new': '1' });
+});
+
 test('a tombstone in another partition hides a retained message, also after both have left the log', async () => {
   const hub = await start();
   await hub.createTopic('a', 2);
