@@ -3,7 +3,7 @@ export function partitionPoint(length: number, isBefore: (index: number) => bool
   let low = 0;
   let high = length;
   while (low < high) {
-    const middle = (low + high) >>> 1;
+    const middle = Math.floor((low + high) / 2);
     if (isBefore(middle)) low = middle + 1;
     else high = middle;
   }
