@@ -69,8 +69,17 @@ export class Indexer {
   #savedAtMs: number;
   #isClosed = false;
 
-  /** @param routing describes every setting that determines a record's MQTT topic */
-  constructor(hub: Hub, index: LastValueIndex, routing: string, retained: RetainedValues) {
+  /**
+   * @param routing describes every setting that determines a record's MQTT topic
+   * @param previousClosed resolves when the replaced indexer has stored its checkpoint
+   */
+  constructor(
+    hub: Hub,
+    index: LastValueIndex,
+    routing: string,
+    retained: RetainedValues,
+    previousClosed: Promise<void>,
+  ) {
     this.index = index;
     this.#retained = retained;
     this.#hub = hub;
@@ -82,7 +91,7 @@ export class Indexer {
       else this.#follow(topic);
     });
     for (const topic of hub.topics.list()) this.#follow(topic);
-    void this.#backfill(this.#paused(this.#restore()).then(() => retained.confirmLoaded()));
+    void this.#backfill(this.#paused(this.#restore(previousClosed)).then(() => retained.confirmLoaded()));
   }
 
   /** Whether the records that existed at the start, at a truncation or at a first use are still being read. */
@@ -371,9 +380,10 @@ export class Indexer {
     if (!this.#isClosed) this.#saveIfDue();
   }
 
-  async #restore(): Promise<void> {
+  async #restore(previousClosed: Promise<void>): Promise<void> {
     const { cacheFiles, topics } = this.#hub;
     try {
+      await previousClosed;
       const checkpoint = await cacheFiles?.read('last-values');
       this.#checkpointBytes = checkpoint?.length ?? 0;
       if (checkpoint !== undefined) await restoreCheckpoint(checkpoint, this.index, this.#routing, topics);

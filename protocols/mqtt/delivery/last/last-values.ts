@@ -95,6 +95,7 @@ export class LastValues implements MqttLastValues {
       return needed.length === 0 || indexer.reach(new Map(needed));
     });
     await this.#awaitProgress(indexer, reached, Number.POSITIVE_INFINITY);
+    if (indexer !== this.#indexer) await this.#indexBeforeRemoval(ends);
   }
 
   #indexPeriodically(indexer: Indexer): void {
@@ -126,13 +127,13 @@ export class LastValues implements MqttLastValues {
     const routing = options.lastValues ? JSON.stringify(settings) : undefined;
     if (routing === this.#routing) return;
     this.#routing = routing;
-    void this.close();
+    const closed = this.close();
     if (routing === undefined) return;
     const bytesMax = options.lastValueBytesMax;
     const seed = hub.random.below(2 ** 31);
     const index = new LastValueIndex({ ...this.#options, bytesMax, seed, now: () => hub.clock.now() });
     this.#cutBytes.limit = bytesMax * CUTS_FRACTION;
-    this.#indexer = new Indexer(hub, index, routing, this.retained);
+    this.#indexer = new Indexer(hub, index, routing, this.retained, closed);
     if (hub.cluster.multiNode !== undefined) this.#indexPeriodically(this.#indexer);
   }
 

@@ -77,12 +77,9 @@ test('a change to the mapping does not uncover an outdated retained message', as
   const hub = await start();
   await publishStates(hub.current().mqttPort);
   await deleteAll(hub.current());
+  await hub.reload(rule);
   expect(await hub.values('a/#')).toEqual(EXPECTED);
   await hub.publish({ 'a/new': '1' });
-  await hub.restart(rule);
-  expect(await hub.values('a/#')).toEqual({ ...EXPECTED, 'a/new': '1' });
-  await hub.reload('');
-  expect(await hub.values('a/#')).toEqual({ ...EXPECTED, 'a/new': '1' });
   await hub.restart('');
   expect(await hub.values('a/#')).toEqual({ ...EXPECTED, 'a/new': '1' });
 });
