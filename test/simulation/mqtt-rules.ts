@@ -9,8 +9,8 @@ export const MQTT_RULES = {
     edits: [
       [
         'protocols/mqtt/delivery/durable/durable-session.ts',
-        'if (position !== undefined)',
-        "if (position !== undefined && awaited !== 'puback')",
+        'if (position === undefined) continue;',
+        "if (position === undefined || awaited === 'puback') continue;",
       ],
     ],
   },
