@@ -28,7 +28,6 @@ export async function encodeCheckpoint(index: LastValueIndex, routing: string): 
   writer.string(routing + WITH_STAMPS);
   writer.integer(index.bytesMax);
   const sources = [...index.sources.values()].filter(({ position }) => position > 0);
-  for (const source of sources) source.savedPosition = source.position;
   writer.integer(sources.length);
   for (const { id, partition, position, batchEpoch, omittedEnd } of sources) {
     writer.integer(id);
@@ -63,8 +62,7 @@ export async function encodeCheckpoint(index: LastValueIndex, routing: string): 
 }
 
 /**
- * Fills an index that has its sources but no rows. If the routing has changed, it restores only the rows whose
- * records have left the log, because nothing else shows that they outdate a retained message.
+ * Fills an index that has its sources but no rows. Does nothing if the routing has changed.
  * @throws RecordUnreadable
  */
 export async function restoreCheckpoint(
@@ -75,8 +73,8 @@ export async function restoreCheckpoint(
 ): Promise<void> {
   const { parser } = openRecord(checkpoint, VERSION);
   const storedRouting = parser.string();
-  const hasStamps = storedRouting.endsWith(WITH_STAMPS);
-  const hasSameRouting = storedRouting === (hasStamps ? routing + WITH_STAMPS : routing);
+  const hasStamps = storedRouting === routing + WITH_STAMPS;
+  if (!hasStamps && storedRouting !== routing) return;
   const hasMoreMemory = parser.integer() < index.bytesMax;
   const sourceById = new Map<number, Source>();
   for (let remaining = parser.count(6); remaining > 0; remaining--) {
@@ -88,13 +86,9 @@ export async function restoreCheckpoint(
       batchEpoch: parser.integer() - 1,
       omittedEnd: parser.integer(),
     };
-    if (source === undefined) continue;
-    const { logStartOffset } = source.partition;
-    if (!hasSameRouting || (hasMoreMemory && stored.omittedEnd > logStartOffset)) {
-      stored.position = Math.min(stored.position, logStartOffset);
-      stored.omittedEnd = 0;
-    }
-    sourceById.set(id, Object.assign(source, stored, { savedPosition: stored.position }));
+    if (source === undefined || (hasMoreMemory && stored.omittedEnd > source.partition.logStartOffset))
+      continue;
+    sourceById.set(id, Object.assign(source, stored));
   }
   for (let count = 1; parser.remaining > 0; count++) {
     if (count % ROWS_PER_CHECK === 0) await yieldIfDue('indexes');
@@ -107,6 +101,6 @@ export async function restoreCheckpoint(
       stamp: hasStamps ? parser.integer() : 0,
     };
     const user = parser.byte() === 1 ? parser.string() : undefined;
-    if (source !== undefined && state.offset < source.position) index.restore(source, name, state, user);
+    if (source !== undefined) index.restore(source, name, state, user);
   }
 }

@@ -2,11 +2,12 @@
 // appended to it, when a reader needs its newest records, or before records leave its log. Appends cause no reads
 // until the partition is in use: a reader has needed it, or its records can outdate a retained message.
 
-import { mayRun, nextSlice } from '../../../../storage/base/scheduler.ts';
+import { mayRun, nextSlice, yieldIfDue } from '../../../../storage/base/scheduler.ts';
 import { Semaphore } from '../../../../storage/base/semaphore.ts';
 import type {
   ErasedMessages,
   Hub,
+  LastValue,
   Partition,
   RecordCursor,
   RecordRange,
@@ -179,9 +180,19 @@ export class Indexer {
     }
     while ((this.#saving ?? this.#pause) !== undefined) await (this.#saving ?? this.#pause);
     if (this.#isClosed) throw new Error('the last values are being replaced');
-    this.index.needsCheckpoint = true;
-    this.#saveIfDue();
+    this.#startSave();
     await this.#saving;
+  }
+
+  /** Marks the retained messages that the partition's indexed records below `endOffset` have superseded. */
+  async markSuperseded(partition: Partition, endOffset: number): Promise<void> {
+    const source = this.index.sources.get(partition);
+    for (let row = 1; row !== 0 && source?.isVerified === true && !this.#isClosed; ) {
+      const messages: LastValue[] = [];
+      row = this.index.findSuperseded(row, source, endOffset, messages);
+      if (messages.length > 0) await this.#retained.markSuperseded(messages);
+      await yieldIfDue('indexes');
+    }
   }
 
   async close(): Promise<void> {
@@ -377,7 +388,6 @@ export class Indexer {
         await nextSlice('indexes');
     }
     this.#sweeping = undefined;
-    if (!this.#isClosed) this.#saveIfDue();
   }
 
   async #restore(previousClosed: Promise<void>): Promise<void> {
@@ -398,18 +408,19 @@ export class Indexer {
 
   #saveIfDue(): void {
     const dueBytes = Math.max(CHECKPOINT_INTERVAL_BYTES, this.#checkpointBytes * CHECKPOINT_INTERVAL_FACTOR);
-    const isDue = this.indexedBytes - this.#savedBytes >= dueBytes || this.index.needsCheckpoint;
-    if (!isDue || this.#saving !== undefined || this.#pause !== undefined) return;
+    const isDue = this.indexedBytes - this.#savedBytes >= dueBytes;
+    if (isDue && this.#saving === undefined && this.#pause === undefined) this.#startSave();
+  }
+
+  #startSave(): void {
     this.#saving = this.#save().then(() => {
       this.#saving = undefined;
-      if (this.index.needsCheckpoint && !this.#isClosed) this.#saveIfDue();
     });
   }
 
   /** If the write fails, the previous checkpoint remains valid. */
   async #save(): Promise<void> {
     this.#savedBytes = this.indexedBytes;
-    this.index.needsCheckpoint = false;
     this.#savedAtMs = this.#hub.clock.monotonic();
     try {
       const checkpoint = await this.#paused(encodeCheckpoint(this.index, this.#routing));

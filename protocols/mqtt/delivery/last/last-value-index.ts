@@ -4,7 +4,7 @@
 // or truncated partition uncovers the values of the others, and partitions can be indexed in any order.
 //
 // A row outlasts its record if the topic has a retained message. That message is the topic's value if it is the copy of
-// the newest row's record. Otherwise the row shows that the message is outdated.
+// the newest row's record, and has not been marked as superseded.
 
 import {
   KEY_LENGTH,
@@ -39,11 +39,13 @@ const CLOCK_SKEW_MS_MAX = 3_600_000;
 /** Safe to share, because it is used only synchronously. */
 const plainRecords = new PlainRecords();
 
+type Arrival = Pick<RowState, 'stamp' | 'timestampMs'>;
+
 export interface IndexOptions {
   readonly mappings: Mappings;
   readonly bytesMax: number;
   readonly seed: number;
-  readonly retained: Pick<RetainedValues, 'mayHave' | 'isCopyOf'>;
+  readonly retained: Pick<RetainedValues, 'mayHave' | 'isCopyOf' | 'standInOf'>;
   now(): number;
   /** The user of a client, if this node knows it. */
   userOf(clientId: string): string | undefined;
@@ -70,8 +72,6 @@ export class LastValueIndex {
   readonly bytesMax: number;
   /** Indexed since the caller last reset it. */
   newTombstones = 0;
-  /** Set by {@link sweep} if only memory shows that a retained message is outdated. The caller resets it. */
-  needsCheckpoint = false;
   /** Whether {@link addRetained} has lacked room since the caller last reset it. */
   omitsRetained = false;
   readonly #options: IndexOptions;
@@ -224,7 +224,7 @@ export class LastValueIndex {
       const isInLog = source !== undefined && offset >= source.partition.logStartOffset;
       if (isInLog && (table.valueBytesOf(row) >= 0 || offset >= source.settledEnd)) continue;
       steps += STEPS_PER_HIT;
-      if (source !== undefined && this.#keepsForRetained(row, source)) continue;
+      if (source !== undefined && this.#options.retained.mayHave(table.nameOf(row).toString())) continue;
       // A tombstone stays while it may hide the value of another partition.
       if (!isInLog || table.groups(table.nameOf(row)).next().value.length === 1) this.#remove(row);
     }
@@ -241,16 +241,22 @@ export class LastValueIndex {
     return endRow < table.rowEnd ? endRow : 0;
   }
 
-  #keepsForRetained(row: number, { partition, savedPosition }: Source): boolean {
-    const { retained } = this.#options;
-    const topic = this.table.nameOf(row).toString();
-    if (!retained.mayHave(topic)) return false;
-    const offset = this.table.offsetOf(row);
-    this.needsCheckpoint ||=
-      offset < partition.logStartOffset &&
-      offset >= savedPosition &&
-      !retained.isCopyOf({ topic, partition, offset });
-    return true;
+  /** Like {@link sweep}. Appends the retained messages that a record of the source below `endOffset` has followed. */
+  findSuperseded(fromRow: number, source: Source, endOffset: number, messages: LastValue[]): number {
+    const { table } = this;
+    let row = fromRow;
+    for (let steps = 0; row < table.rowEnd && steps < STEPS_PER_SLICE; row++, steps++) {
+      if (table.sourceOf(row) !== source.id || table.offsetOf(row) >= endOffset) continue;
+      steps += STEPS_PER_HIT;
+      const message = this.#options.retained.standInOf(table.nameOf(row).toString());
+      if (message === undefined) continue;
+      const isSuperseded =
+        message.partition === source.partition
+          ? message.offset < table.offsetOf(row)
+          : this.#isOlder(message, { stamp: table.stampOf(row), timestampMs: table.timestampOf(row) });
+      if (isSuperseded) messages.push(message);
+    }
+    return row < table.rowEnd ? row : 0;
   }
 
   /** Appends matching values for one slice of work. Returns whether the search is complete. */
@@ -314,7 +320,7 @@ export class LastValueIndex {
   }
 
   /** Timestamps order a record without a stamp. One in the future loses, or it would hide the other values until then. */
-  #isOlder({ stamp, timestampMs }: RowState, { stamp: otherStamp, timestampMs: otherMs }: RowState): boolean {
+  #isOlder({ stamp, timestampMs }: Arrival, { stamp: otherStamp, timestampMs: otherMs }: Arrival): boolean {
     if (stamp > 0 && otherStamp > 0) return stamp < otherStamp;
     const limitMs = this.#options.now() + CLOCK_SKEW_MS_MAX;
     const isAhead = timestampMs > limitMs;

@@ -18,7 +18,6 @@ import type {
   Partition,
   RecordCursor,
   RetainedLastValue,
-  Timer,
 } from '../../../port/index.ts';
 import type { MqttOptions } from '../../options.ts';
 import type { Session } from '../../sessions/live/session.ts';
@@ -33,8 +32,6 @@ import { inLogOrder, readDirectly, readFirst, visitRange } from './value-reader.
 const REFRESH_WAIT_MS = 3000;
 /** A query waits this many times while the index makes progress, because the first one reads the whole log. */
 const REFRESH_WAITS_MAX = 8;
-/** A node of a cluster is not told before other nodes remove records, so it also indexes at this interval. */
-const CLUSTER_INTERVAL_MS = 60_000;
 /** Estimated memory of an open cut, and of each of its end offsets. */
 const CUT_BYTES = 512;
 const CUT_PARTITION_BYTES = 48;
@@ -67,7 +64,6 @@ export class LastValues implements MqttLastValues {
   /** Undefined while the index is off. */
   #routing: string | undefined;
   #closing: Promise<unknown> | undefined;
-  #timer: Timer | undefined;
 
   constructor(options: LastValuesOptions) {
     this.#options = options;
@@ -76,8 +72,9 @@ export class LastValues implements MqttLastValues {
     hub.erasures.onErased(async (messages) => this.#indexer?.erase(messages));
     hub.guardRemovals(async ({ topicId, partition }, endOffset) => {
       const log = hub.topics.getById(topicId)?.partitions[partition];
-      if (log !== undefined && Number.isFinite(endOffset))
-        await this.#indexBeforeRemoval(new Map([[log, Math.min(endOffset, log.lastStableOffset)]]));
+      // A follower must not wait for a write, because that write may need its replication.
+      if (log?.isLeader && Number.isFinite(endOffset))
+        await this.#markBeforeRemoval(log, Math.min(endOffset, log.lastStableOffset));
       return endOffset;
     });
   }
@@ -86,23 +83,20 @@ export class LastValues implements MqttLastValues {
     return this.#options.retained;
   }
 
-  /** The index must see a record that outdates a retained message, or that message would become the last value. */
-  async #indexBeforeRemoval(ends: ReadonlyMap<Partition, number>): Promise<void> {
+  /** Without a mark, a retained message would become the last value once the record that followed it is gone. */
+  async #markBeforeRemoval(partition: Partition, endOffset: number): Promise<void> {
     const indexer = this.#indexer;
-    if (indexer === undefined) return;
-    const reached = this.retained.confirmLoaded().then((isLoaded) => {
-      const needed = [...ends].filter(([partition]) => !isLoaded || this.retained.dependOn(partition));
-      return needed.length === 0 || indexer.reach(new Map(needed));
-    });
+    if (indexer === undefined || !indexer.index.sources.has(partition)) return;
+    const reached = this.retained
+      .confirmLoaded()
+      .then(
+        (isLoaded) =>
+          (isLoaded && !this.retained.dependOn(partition)) ||
+          indexer.reach(new Map([[partition, endOffset]])),
+      );
     await this.#awaitProgress(indexer, reached, Number.POSITIVE_INFINITY);
-    if (indexer !== this.#indexer) await this.#indexBeforeRemoval(ends);
-  }
-
-  #indexPeriodically(indexer: Indexer): void {
-    this.#timer = this.#options.hub.clock.setTimer(CLUSTER_INTERVAL_MS, () => {
-      this.#indexPeriodically(indexer);
-      void this.#indexBeforeRemoval(indexer.ends());
-    });
+    if (this.retained.dependOn(partition)) await indexer.markSuperseded(partition, endOffset);
+    if (indexer !== this.#indexer) await this.#markBeforeRemoval(partition, endOffset);
   }
 
   get isEnabled(): boolean {
@@ -134,11 +128,9 @@ export class LastValues implements MqttLastValues {
     const index = new LastValueIndex({ ...this.#options, bytesMax, seed, now: () => hub.clock.now() });
     this.#cutBytes.limit = bytesMax * CUTS_FRACTION;
     this.#indexer = new Indexer(hub, index, routing, this.retained, closed);
-    if (hub.cluster.multiNode !== undefined) this.#indexPeriodically(this.#indexer);
   }
 
   async close(): Promise<void> {
-    this.#timer?.cancel();
     this.#closing = Promise.all([this.#closing, this.#indexer?.close()]).then(Boolean);
     this.#indexer = undefined;
     await this.#closing;

@@ -20,10 +20,14 @@ export interface RetainedValues {
   confirmLoaded(): Promise<boolean>;
   /** True for every topic until {@link confirmLoaded} has succeeded. */
   mayHave(topic: string): boolean;
-  /** Whether the topic's retained message is the copy of this record. */
+  /** The topic's retained message, unless it is marked as superseded. `valueBytes` is an upper bound. */
+  standInOf(topic: string): LastValue | undefined;
+  /** Durably notes that a later record has followed each message. Never rejects, and logs a failure. */
+  markSuperseded(messages: readonly LastValue[]): Promise<void>;
+  /** Whether {@link standInOf} is the copy of this record. */
   isCopyOf(record: RecordPosition): boolean;
   /** Returns undefined unless the record's copy is retained. */
   read(record: RecordPosition): Promise<RetainedValue | 'unavailable' | undefined>;
-  /** The messages whose records precede the start of their log. `valueBytes` is an upper bound. */
+  /** The stand-ins whose records precede the start of their log. */
   withoutRecords(): AsyncGenerator<LastValue>;
 }

@@ -14,8 +14,6 @@ export class Source {
   readonly rowsByKey: KeyMemo;
   /** The next offset to index. */
   position = 0;
-  /** The position in the latest checkpoint. */
-  savedPosition = 0;
   /** The leader epoch of the batch before `position`, by which a truncation is detected. */
   batchEpoch = -1;
   /** The partition's leader epoch when the indexed records were last known to be in the log. */

@@ -37,8 +37,8 @@ export interface RetainedIndexing {
   confirmCopied?(partition: Partition): Promise<Published | AppendRejected>;
   /** In a cluster, waits until this node has applied the table. Resolves with false if a partition is unavailable. */
   confirmTable?(): Promise<boolean>;
-  /** Writes tombstones that recovery will not undo. */
-  delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected>;
+  /** Writes tombstones or marks, which recovery will not undo. */
+  store(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected>;
   close(): Promise<void>;
 }
 

@@ -339,7 +339,17 @@ export class RetainedMessages {
     const changes = topics
       .filter((topic) => this.#table.index.find(topic) !== undefined && !this.#table.isWriting(topic))
       .map((topic) => this.#deletionOf(topic));
-    return (await this.#indexing.delete(changes)) ?? changes.length;
+    return (await this.store(changes)) ?? changes.length;
+  }
+
+  store(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
+    return this.#indexing.store(changes);
+  }
+
+  /** Whether the topic's message is marked, because a later record has followed it. */
+  isSuperseded(topic: string, { sourceOffset, stamp }: RetainedEntry): boolean {
+    const mark = this.#table.superseded.get(topic);
+    return mark?.sourceOffset === sourceOffset && mark.stamp === stamp;
   }
 
   /** The stamp keeps an earlier message from taking the place of the deleted one. */
@@ -489,7 +499,7 @@ export class RetainedMessages {
   /** The next sweep retries a failure. */
   async #removeObsoleteMarks(): Promise<void> {
     const changes = await this.#table.unretained.obsolete((key) => this.#table.leads(key));
-    if (changes.length > 0 && !this.#closed) await this.#indexing.delete(changes);
+    if (changes.length > 0 && !this.#closed) await this.store(changes);
   }
 
   async #removeExpired(): Promise<void> {

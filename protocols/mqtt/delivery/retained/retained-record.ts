@@ -17,6 +17,8 @@
 //
 //   00 'p' topic ID 00 partition u32   tailer checkpoint: version u8, offset u48
 //   00 'o' MQTT topic                  the user who published its message: version u8, name. In the topic's partition
+//   00 's' MQTT topic                  a message that a later record has followed: version u8, its offset u48, its
+//                                      stamp f64. In the topic's partition
 //   00 'm'                             initialisation marker: version u8
 //   00 'u' topic ID '/' partition '/' offset
 //                                      the unretained commands among 4,096 offsets: version u8, then a bit for each
@@ -27,7 +29,7 @@ import type { Owner } from '../../../access/owners.ts';
 import type { StateRecord } from '../../../port/index.ts';
 import type { QoS } from '../../wire/packets/publish.ts';
 import type { StoredParts } from '../../wire/records/message-view.ts';
-import type { SourcePartition } from './topic-index.ts';
+import type { RetainedEntry, SourcePartition } from './topic-index.ts';
 
 const VERSION = 1;
 const NO_EXPIRY = 255;
@@ -35,6 +37,8 @@ const NO_CLIENT = 0xffff;
 const INTERNAL_KEY = 0x00;
 const POSITION_KEY = 0x70;
 const OWNER_KEY = 0x6f;
+const SUPERSEDED_PREFIX = '\0s';
+const SUPERSEDED_BYTES = 15;
 const UNRETAINED_PREFIX = '\0u';
 
 export const UNRETAINED_CHUNK_OFFSETS = 4096;
@@ -166,6 +170,30 @@ export function decodeOwner({
 /** The MQTT topic of a message, tombstone or owner record. */
 export function topicOf(record: StateRecord): string {
   return (isInternalKey(record.key) ? decodeOwner(record)?.topic : undefined) ?? record.key.toString('utf8');
+}
+
+/** Identifies a message among those of its topic. */
+export type SupersededMark = Pick<RetainedEntry, 'sourceOffset' | 'stamp'>;
+
+export function supersededKey(topic: string): string {
+  return SUPERSEDED_PREFIX + topic;
+}
+
+/** Returns undefined if the key is not a {@link supersededKey}. */
+export function supersededTopicOf(key: string): string | undefined {
+  return key.startsWith(SUPERSEDED_PREFIX) ? key.slice(SUPERSEDED_PREFIX.length) : undefined;
+}
+
+export function encodeSuperseded({ sourceOffset, stamp }: SupersededMark): Buffer {
+  const value = Buffer.alloc(SUPERSEDED_BYTES);
+  value[0] = VERSION;
+  value.writeDoubleBE(stamp, value.writeUIntBE(sourceOffset, 1, 6));
+  return value;
+}
+
+export function decodeSuperseded(value: Buffer | null): SupersededMark | undefined {
+  if (value?.length !== SUPERSEDED_BYTES || value[0] !== VERSION) return undefined;
+  return { sourceOffset: value.readUIntBE(1, 6), stamp: value.readDoubleBE(7) };
 }
 
 export function positionKey({ topicId, partition }: SourcePartition): Buffer {

@@ -5,7 +5,7 @@ import type { Scope } from '../../../mapping/scopes.ts';
 import type { Hub, LastValue, Partition } from '../../../port/index.ts';
 import type { RecordPosition, RetainedValue, RetainedValues } from '../last/retained-values.ts';
 import type { RetainedMessages } from './retained-messages.ts';
-import { encodeTopic } from './retained-record.ts';
+import { encodeSuperseded, encodeTopic, supersededKey } from './retained-record.ts';
 import { hasExpired } from './topic-index.ts';
 
 const STEPS_PER_CHECK = 256;
@@ -38,13 +38,27 @@ export class RetainedStandIns implements RetainedValues {
     return !this.#isLoaded || this.#retained.find(topic) !== undefined;
   }
 
-  isCopyOf({ topic, partition, offset }: RecordPosition): boolean {
+  standInOf(topic: string): LastValue | undefined {
     const entry = this.#retained.find(topic)?.entry;
-    return (
-      entry?.sourceOffset === offset &&
-      entry.source.partition === partition.partition &&
-      entry.source.topicId === partition.topicId
+    if (entry === undefined || this.#retained.isSuperseded(topic, entry)) return undefined;
+    const { source, sourceOffset: offset, timestampMs, stamp, byteLength: valueBytes } = entry;
+    const partition = this.#hub.topics.getById(source.topicId)?.partitions[source.partition];
+    return partition && { topic, partition, offset, timestampMs, stamp, valueBytes };
+  }
+
+  async markSuperseded(messages: readonly LastValue[]): Promise<void> {
+    const failure = await this.#retained.store(
+      messages.map(({ topic, offset, stamp }) => ({
+        topic: supersededKey(topic),
+        value: encodeSuperseded({ sourceOffset: offset, stamp }),
+      })),
     );
+    if (failure !== undefined) this.#hub.log.warn('mqtt-last-values-failed', { error: failure.message });
+  }
+
+  isCopyOf({ topic, partition, offset }: RecordPosition): boolean {
+    const message = this.standInOf(topic);
+    return message?.offset === offset && message.partition === partition;
   }
 
   async read(record: RecordPosition): Promise<RetainedValue | 'unavailable' | undefined> {
@@ -68,12 +82,8 @@ export class RetainedStandIns implements RetainedValues {
     const walk = retained.walk('#', true);
     for (let yieldAtStep = STEPS_PER_CHECK; !walk.ended; ) {
       const topic = walk.next(yieldAtStep - walk.steps);
-      if (topic?.entry !== undefined) {
-        const { source, sourceOffset: offset, timestampMs, stamp, byteLength: valueBytes } = topic.entry;
-        const partition = this.#hub.topics.getById(source.topicId)?.partitions[source.partition];
-        if (partition !== undefined && offset < partition.logStartOffset)
-          yield { topic: retained.nameOf(topic), partition, offset, timestampMs, stamp, valueBytes };
-      }
+      const message = topic && this.standInOf(retained.nameOf(topic));
+      if (message !== undefined && message.offset < message.partition.logStartOffset) yield message;
       if (walk.steps < yieldAtStep) continue;
       await yieldIfDue('indexes');
       yieldAtStep = walk.steps + STEPS_PER_CHECK;

@@ -12,12 +12,16 @@ import {
   decodePosition,
   decodePositionKey,
   decodeRetained,
+  decodeSuperseded,
   expiresAtMs,
   isInternalKey,
   isUnretainedKey,
   MARKER_KEY,
   ownerRecord,
   type RetainedMessage,
+  type SupersededMark,
+  supersededKey,
+  supersededTopicOf,
   topicOf,
 } from './retained-record.ts';
 import { RetainedSnapshots } from './snapshots.ts';
@@ -44,7 +48,7 @@ const NOT_WRITTEN_BACK: AppendRejected = {
   message: `${RETAINED_TABLE} could not be written`,
 };
 
-/** Sets a topic's retained message or a chunk of {@link UnretainedCommands}, or deletes it if `value` is null. */
+/** Sets a topic's retained message, its mark or a chunk of {@link UnretainedCommands}, or deletes it if `value` is null. */
 export interface RetainedChange extends StampedChange {
   readonly value: Buffer | null;
   readonly owner?: Owner;
@@ -89,6 +93,8 @@ export class RetainedTable {
   readonly index = new TopicIndex();
   readonly snapshots = new RetainedSnapshots(this.index);
   readonly unretained: UnretainedCommands;
+  /** By MQTT topic. A mark may name an earlier message, and is deleted when its topic is cleared. */
+  readonly superseded = new Map<string, SupersededMark>();
   /** For each source partition, the stored offset at which its `RetainedTailer` resumes after a restart. */
   readonly positions = new Map<SourcePartition, number>();
   /** Called when a state partition is unloaded or loaded again. */
@@ -436,7 +442,7 @@ export class RetainedTable {
     // The index does not show the owner of an earlier change in this write.
     const earlierTopics = new Set<string>();
     for (const { topic, value, owner, stamp } of changes) {
-      const partition = this.#openTable.partitionOf(topic);
+      const partition = this.#openTable.partitionOf(supersededTopicOf(topic) ?? topic);
       if (this.#hasOwners || owner !== undefined || earlierTopics.size > 0) {
         const storedOwner = this.index.find(topic)?.entry?.owner ?? this.#earlyOwners.get(topic);
         if (owner !== storedOwner || this.isWriting(topic) || earlierTopics.has(topic))
@@ -444,6 +450,8 @@ export class RetainedTable {
         earlierTopics.add(topic);
       }
       append(byPartition, partition, { key: Buffer.from(topic), value, stamp });
+      if (value === null && this.superseded.has(topic))
+        append(byPartition, partition, { key: Buffer.from(supersededKey(topic)), value });
     }
     return byPartition;
   }
@@ -536,6 +544,13 @@ export class RetainedTable {
     }
     if (isUnretainedKey(key)) {
       this.unretained.apply(key.toString(), value);
+      return;
+    }
+    const markedTopic = supersededTopicOf(key.toString());
+    if (markedTopic !== undefined) {
+      const mark = decodeSuperseded(value);
+      if (mark === undefined) this.superseded.delete(markedTopic);
+      else this.superseded.set(markedTopic, mark);
       return;
     }
     const ownership = decodeOwner({ key, value });

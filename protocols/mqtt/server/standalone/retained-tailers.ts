@@ -137,7 +137,7 @@ export class RetainedTailers implements RetainedIndexing {
     return this.#unrecoveredSources.has(source);
   }
 
-  async delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
+  async store(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
     const failure = await this.#table.write(changes);
     return failure ?? this.#checkpoints.run();
   }

@@ -162,7 +162,7 @@ export class ClusterIndexing implements RetainedIndexing {
   }
 
   /** The caller selects the topics from the index, so it would miss some if the index is stale. */
-  async delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
+  async store(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
     if (this.#unconfirmed.length > 0) return UNCONFIRMED;
     return this.#table.write(changes, this.#writes.writerFor());
   }

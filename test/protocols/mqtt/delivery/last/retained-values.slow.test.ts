@@ -1,10 +1,11 @@
 // Last values whose records have left the log, and whose topics have retained messages.
-import { existsSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { startCluster } from '../../../../helpers/cluster.ts';
 import { connect, publish, subscribe } from '../../../../helpers/mqtt-operations.ts';
 import { StallFreeClock } from '../../../../helpers/stall-free-clock.ts';
+import { captureCommand } from '../../../../src/cli/run-command.ts';
 import { OFF, start } from './fixture.ts';
 
 const RETAIN = { retain: true };
@@ -39,6 +40,19 @@ async function deleteAll({ broker }): Promise<void> {
     expect(await log.deleteRecords(log.highWatermark)).toEqual({ logStartOffset: log.highWatermark });
 }
 
+async function stateRecordsOf({ broker: { hub } }, key: string): Promise<string[]> {
+  const records: string[] = [];
+  for (const log of hub.topics.get('__mqtt_retained').partitions) {
+    const cursor = hub.cursor();
+    cursor.reset(await log.read({ offset: 0, maxBytes: 1_000_000, upTo: 'highWatermark' }));
+    while (cursor.nextBatch())
+      while (cursor.nextRecord())
+        if (cursor.bytes.toString('utf8', cursor.keyStart, cursor.keyEnd) === key)
+          records.push(cursor.valueStart < 0 ? 'tombstone' : 'mark');
+  }
+  return records;
+}
+
 const EXPECTED = { 'a/back': 'online', 'a/quiet': 'online' };
 const RECEIVED = ['a/back=online*', 'a/quiet=online*'];
 
@@ -55,7 +69,6 @@ test.each([1, 4])(
     expect(first.items).toMatchObject([{ topic: 'a/back', bytes: 6, qos: 1, retain: true, kafkaTopic: 'a' }]);
     expect((await hub.page('a/#', `&cursor=${first.next}`)).items).toMatchObject([{ topic: 'a/quiet' }]);
 
-    await expect.poll(() => existsSync(join(hub.dataDirectory(), 'last-values.cache'))).toBe(true);
     await hub.crash();
     expect(await hub.values('a/#')).toEqual(EXPECTED);
     await hub.restart();
@@ -84,6 +97,41 @@ test('a change to the mapping does not uncover an outdated retained message', as
   expect(await hub.values('a/#')).toEqual({ ...EXPECTED, 'a/new': '1' });
 });
 
+test('a restore does not uncover a superseded retained message, and a new one stands in again', async () => {
+  const hub = await start();
+  await publishStates(hub.current().mqttPort);
+  await deleteAll(hub.current());
+  const archive = join(hub.dataDirectory(), '..', 'backup');
+  const run = async (command: string) =>
+    expect(await captureCommand(command, '', {})).toMatchObject({ exitCode: 0 });
+  await run(`backup ${archive} --admin ${hub.current().adminUrl}`);
+  await hub.restart('', async () => {
+    rmSync(hub.dataDirectory(), { recursive: true });
+    await run(`restore ${archive} ${hub.dataDirectory()}`);
+  });
+  expect(await hub.values('a/#')).toEqual(EXPECTED);
+  expect(await subscribed(hub.current().mqttPort)).toEqual(RECEIVED);
+  await hub.publish({ 'a/dead': 'revived' }, RETAIN);
+  await deleteAll(hub.current());
+  await hub.crash();
+  expect(await hub.values('a/#')).toEqual({ ...EXPECTED, 'a/dead': 'revived' });
+});
+
+test('a superseded message stays retained, is marked once, and loses its mark when it is cleared', async () => {
+  const hub = await start();
+  const marks = () => stateRecordsOf(hub.current(), '\0sa/dead');
+  await publishStates(hub.current().mqttPort);
+  await deleteAll(hub.current());
+  await hub.publish({ 'a/dead': 'still offline' });
+  await deleteAll(hub.current());
+  expect(await marks()).toEqual(['mark']);
+  const client = await hub.connect();
+  await subscribe(client, 'a/dead');
+  expect(await client.expect('publish')).toMatchObject({ payload: Buffer.from('online'), retain: true });
+  await hub.publish({ 'a/dead': '' }, RETAIN);
+  expect(await marks()).toEqual(['mark', 'tombstone']);
+});
+
 test('a tombstone in another partition hides a retained message, also after both have left the log', async () => {
   const hub = await start();
   await hub.createTopic('a', 2);
@@ -91,6 +139,8 @@ test('a tombstone in another partition hides a retained message, also after both
   const partition = 1 - (await hub.page('a/1')).items[0].partition;
   await (await hub.producer()).send({ topic: 'a', messages: [{ key: 'a/1', partition, value: null }] });
   await deleteAll(hub.current());
+  expect(await hub.values()).toEqual({});
+  await hub.crash();
   expect(await hub.values()).toEqual({});
 });
 
@@ -108,10 +158,8 @@ test('a new index finds the retained messages whose records are gone, and forget
 
 test('every node of a cluster has the same values, also without a replica and after a restart', async () => {
   const listener = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
-  const clock = new StallFreeClock();
-  using setTimer = vi.spyOn(clock, 'setTimer');
   const cluster = await startCluster({
-    clock,
+    clock: new StallFreeClock(),
     toml: `${listener}[[topic]]\nname = "a"\nreplication_factor = 1\n`,
   });
   onTestFinished(() => cluster.stop());
@@ -120,15 +168,10 @@ test('every node of a cluster has the same values, also without a replica and af
     return Object.fromEntries(items.map(({ topic, value }) => [topic, value]));
   };
   await publishStates(cluster.node(1).mqttPort);
-  // Only the leader is told before the deletion, so the other nodes rely on their timers.
-  for (const { broker } of cluster.nodes) {
-    await broker.hub.cluster.multiNode!.dataPlane.refreshOffsets();
-    expect(broker.messaging!.lastValues.status().topics).toBe(0);
-  }
-  for (const [delayMs, callback] of [...setTimer.mock.calls]) if (delayMs === 60_000) callback();
-  for (const { broker } of cluster.nodes)
-    await expect.poll(() => broker.messaging!.lastValues.status().topics).toBe(5);
   await deleteAll(cluster.leaderOf('a'));
+  // The other nodes never read the deleted records.
+  for (const node of cluster.nodes)
+    expect(node.broker.messaging!.lastValues.status().topics > 0).toBe(node === cluster.leaderOf('a'));
   for (const node of cluster.nodes) {
     await expect.poll(() => values(node)).toEqual(EXPECTED);
     expect(await subscribed(node.mqttPort)).toEqual(RECEIVED);
