@@ -63,7 +63,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-last-values-full':
       'The last-value index has no room for some new MQTT topics. Their messages are still stored.',
     'mqtt-last-values-failed':
-      'The last-value index could not read a partition, or could not load or store its checkpoint.',
+      'The last-value index could not read a partition, load or store its checkpoint, or mark a superseded retained message.',
     'mqtt-last-values-not-sent':
       'A `$last/` subscription did not receive the values of a partition that was unreadable for 15 s.',
     'mqtt-backlog-not-indexed':

@@ -161,9 +161,10 @@ export class ClusterIndexing implements RetainedIndexing {
     };
   }
 
-  /** The caller selects the topics from the index, so it would miss some if the index is stale. */
+  /** A deletion selects its topics from the index, so it would miss some if the index is stale. */
   async store(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
-    if (this.#unconfirmed.length > 0) return UNCONFIRMED;
+    const hasOnlyMarks = changes.length > 0 && changes.every(({ value }) => value !== null);
+    if (this.#unconfirmed.length > 0 && !hasOnlyMarks) return UNCONFIRMED;
     return this.#table.write(changes, this.#writes.writerFor());
   }
 

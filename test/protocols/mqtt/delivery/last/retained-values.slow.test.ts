@@ -1,7 +1,7 @@
 // Last values whose records have left the log, and whose topics have retained messages.
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { startCluster } from '../../../../helpers/cluster.ts';
 import { connect, publish, subscribe } from '../../../../helpers/mqtt-operations.ts';
 import { StallFreeClock } from '../../../../helpers/stall-free-clock.ts';
@@ -168,6 +168,14 @@ test('every node of a cluster has the same values, also without a replica and af
     return Object.fromEntries(items.map(({ topic, value }) => [topic, value]));
   };
   await publishStates(cluster.node(1).mqttPort);
+  // An earlier outage of the retained table must not keep the leader from marking.
+  const { hub, messaging } = cluster.leaderOf('a').broker;
+  await messaging!.lastValues.refresh();
+  const refresh = vi
+    .spyOn(hub.cluster.multiNode!.dataPlane, 'refreshOffsets')
+    .mockResolvedValue(hub.topics.get('__mqtt_retained').partitions);
+  await subscribe(await connect(cluster.leaderOf('a').mqttPort), 'other');
+  refresh.mockRestore();
   await deleteAll(cluster.leaderOf('a'));
   // The other nodes never read the deleted records.
   for (const node of cluster.nodes)
