@@ -135,6 +135,9 @@ def kafka_python(server, topic):
             topic, bootstrap_servers=server, group_id=f"group-of-{topic}", auto_offset_reset="earliest",
             enable_auto_commit=False, heartbeat_interval_ms=300,
         )
+        # This hub has no initial rebalance delay, so the client could join before it has the topic's metadata. It then
+        # joins again, and kafka-python 3.0 drops that assignment if a poll times out meanwhile.
+        consumer.partitions_for_topic(topic)
 
         def poll():
             polled = consumer.poll(timeout_ms=200)
