@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-latest
     # .ci/run installs Debian's packages, which needs root. The init process reaps the hubs that the tests kill.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --init
     timeout-minutes: 90
     steps:
@@ -30,5 +30,9 @@ jobs:
         with:
           go-version-file: test/interop/clients/go/go.mod
           cache: false
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 25
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: bash .ci/run

@@ -3,7 +3,7 @@
 # To replace the configuration (container.toml), mount a file at /etc/polylog/polylog.toml.
 # To run the directory of `polylog init --fleet`, mount it at /etc/polylog; see docs/operations/deployment.md.
 
-FROM node:24-bookworm-slim AS build
+FROM node:26-bookworm-slim AS build
 WORKDIR /build
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci --ignore-scripts
@@ -14,7 +14,7 @@ COPY src src
 COPY config config
 RUN npm run build && npm prune --omit=dev --ignore-scripts
 
-FROM node:24-bookworm-slim
+FROM node:26-bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends tini && rm -rf /var/lib/apt/lists/*
 ENV NODE_ENV=production
 ENV POLYLOG_CONFIG=/etc/polylog/polylog.toml

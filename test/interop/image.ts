@@ -72,7 +72,7 @@ async function build(directory: string): Promise<{ root: string; lines: [string,
 
 function stageOf(directory: string, args: string, index: number): Stage {
   const [, base, name] = /^(\S+)(?: AS (\S+))?$/.exec(args) ?? [];
-  equal(base, 'node:24-bookworm-slim');
+  equal(base, 'node:26-bookworm-slim');
   const root = join(directory, `stage-${index}`);
   // The base image provides this directory.
   mkdirSync(join(root, 'usr/local/bin'), { recursive: true });

@@ -5,8 +5,6 @@ import { run } from '../helpers/child.ts';
 import { OWN_CHECKOUT, temporaryDirectory } from '../helpers/hub-process.ts';
 import type { InteropCase } from './case.ts';
 
-/** Jest's loader differs between Node versions, and CI may run the suite on a newer one. */
-const NODE = process.env['POLYLOG_INSTALLED_NODE'] ?? process.execPath;
 const STEP_MS = 300_000;
 
 const TESTS = `
@@ -59,7 +57,7 @@ export const jestCases: readonly InteropCase[] = ['29.7.0', '30.5.2'].map((versi
       symlinkSync(OWN_CHECKOUT, join(path, 'node_modules/polylog'));
       for (const name of ['kafkajs', 'mqtt'])
         symlinkSync(join(OWN_CHECKOUT, 'node_modules', name), join(path, 'node_modules', name));
-      await run(NODE, ['--experimental-vm-modules', 'node_modules/jest/bin/jest.js'], options);
+      await run(process.execPath, ['--experimental-vm-modules', 'node_modules/jest/bin/jest.js'], options);
     } finally {
       remove();
     }

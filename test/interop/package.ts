@@ -1,7 +1,7 @@
 // Installs the package outside the checkout, from a tarball and from a git URL, and uses each installation.
 import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { delimiter, dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Child, run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
@@ -11,9 +11,6 @@ import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import type { InteropCase } from './case.ts';
 
 const repository = join(import.meta.dirname, '..', '..');
-/** The package must install on the machine's own Node version, also when CI runs the suite on a newer one. */
-const NODE = process.env['POLYLOG_INSTALLED_NODE'] ?? process.execPath;
-const environment = { PATH: `${dirname(NODE)}${delimiter}${process.env['PATH']}` };
 /** Catches files or dependencies that are packed by mistake. The package has about 5.4 MiB. */
 const PACKED_BYTES_MAX = 5.7 * 2 ** 20;
 const INSTALL_MS = 300_000;
@@ -105,7 +102,6 @@ async function npm(workingDirectory: string, ...args: string[]): Promise<string>
   const flags = ['--no-audit', '--loglevel=warn'];
   const child = new Child('npm', [...args, ...flags], {
     workingDirectory,
-    environment,
     timeoutMs: INSTALL_MS,
   });
   const { code, stdout } = await child.finished;
@@ -148,7 +144,7 @@ function checkPackedFiles(paths: readonly string[]): void {
 async function checkCommand(workingDirectory: string): Promise<void> {
   const command = join(workingDirectory, 'node_modules/.bin/polylog');
   const polylog = async (...args: string[]) =>
-    `${await run(command, args, { workingDirectory, environment })}`;
+    `${await run(command, args, { workingDirectory })}`;
   // Without a file of its own, the command must find the default configuration inside the package.
   await polylog('check', ...FREE_PORTS);
   const ports = { kafka: await freePort(), mqtt: await freePort(), http: await freePort() };
@@ -158,7 +154,6 @@ async function checkCommand(workingDirectory: string): Promise<void> {
   writeFileSync(join(workingDirectory, 'hub.toml'), `[log]\nformat = "json"\n${listeners.join('')}`);
   const hub = new Child(command, ['start', '--config', 'hub.toml'], {
     workingDirectory,
-    environment,
     timeoutMs: INSTALL_MS,
   });
   try {
@@ -195,7 +190,6 @@ async function checkSystemdUnit(project: string): Promise<void> {
   const localArgs = args.split(' ').map((word) => word.replace('/etc/polylog', config));
   await run(join(project, program), [...localArgs, ...FREE_PORTS], {
     workingDirectory: project,
-    environment,
   });
 }
 
@@ -204,5 +198,5 @@ async function checkLibrary(workingDirectory: string): Promise<void> {
   writeFileSync(join(workingDirectory, 'application.ts'), APPLICATION);
   const flags = ['--strict', '--module', 'nodenext', '--target', 'es2023', '--types', 'node'];
   await run(join(repository, 'node_modules/.bin/tsc'), [...flags, 'application.ts'], { workingDirectory });
-  equal(`${await run(NODE, ['application.js'], { workingDirectory })}`, 'plant/1\nb\n2 function\ntrue\n');
+  equal(`${await run(process.execPath, ['application.js'], { workingDirectory })}`, 'plant/1\nb\n2 function\ntrue\n');
 }

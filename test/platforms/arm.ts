@@ -20,7 +20,7 @@ import { nodeDirectory } from './node-binary.ts';
 const PLATFORMS = [
   {
     name: 'arm64',
-    node: '24.24.0',
+    node: '26.15.1',
     cpu: 'arm64',
     qemu: 'qemu-aarch64-static',
     root: '/usr/aarch64-linux-gnu',
