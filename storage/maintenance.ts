@@ -144,7 +144,7 @@ export class Maintenance<T extends MaintainableLog> {
   async #rewriteSegments(): Promise<void> {
     const { log, logs, merge, compress } = this.#options;
     try {
-      for (let hasWork = false; (hasWork || this.#rewriteQueue.size > 0) && !this.#stopped; ) {
+      for (let hasWork = false; (hasWork || this.#rewriteQueue.size > 0) && !this.#stopped;) {
         const queued: readonly T[] = hasWork ? logs() : [...this.#rewriteQueue];
         this.#rewriteQueue.clear();
         await this.#compactLogs(queued);

@@ -100,7 +100,7 @@ export class RedirectBackfill {
     let seenLength = 0;
     for await (const range of readRanges(log, this.#offsets.get(log) ?? 0, lastStableOffset)) {
       if (this.#isClosed) throw new Error('the node is shutting down');
-      for (cursor.reset(range); cursor.nextBatch(); )
+      for (cursor.reset(range); cursor.nextBatch();)
         while (cursor.nextRecord()) {
           const { text, copy } = record.read(cursor, name);
           if (copy !== undefined) void redirects.add(topicId, 'copy', copy === 'followed' ? text : '#');

@@ -4,8 +4,7 @@ import type { Captures } from './pattern.ts';
 import { CAPTURE_NAME } from './pattern.ts';
 
 type TemplatePart =
-  | { readonly kind: 'text'; readonly text: string }
-  | { readonly kind: 'value'; readonly name: string };
+  { readonly kind: 'text'; readonly text: string } | { readonly kind: 'value'; readonly name: string };
 
 export type Template = readonly TemplatePart[];
 

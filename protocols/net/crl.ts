@@ -79,7 +79,7 @@ function childrenOf(element: DerElement | undefined): DerElement[] {
 
 function readElements(bytes: Buffer): DerElement[] {
   const elements: DerElement[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const first = bytes[at + 1] ?? 0;
     const lengthBytes = first > 0x7f ? first - 0x80 : 0;
     const start = at + 2 + lengthBytes;

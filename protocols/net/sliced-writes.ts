@@ -121,7 +121,7 @@ function writeSlices(
     }
     slicedBytes += bytes;
     const slice: Chunk[] = [];
-    for (let freeBytes = bytes; freeBytes > 0; ) {
+    for (let freeBytes = bytes; freeBytes > 0;) {
       const chunk = buffers[0]!.subarray(offset, offset + freeBytes);
       // Node ignores the encoding of a Buffer.
       slice.push({ chunk, encoding: 'binary' });

@@ -121,8 +121,7 @@ export interface Access {
 
 /** The clients that have one of these users, or whose ID has one of these prefixes. */
 export type AffectedClients =
-  | 'all'
-  | { readonly users: readonly string[]; readonly idPrefixes: readonly string[] };
+  'all' | { readonly users: readonly string[]; readonly idPrefixes: readonly string[] };
 
 /** Stops a key or an `mqtt.topic` header from routing a record to an MQTT topic that its producer may not publish to. */
 export interface RecordGuard {

@@ -19,7 +19,7 @@ export async function* readRanges(
 ): AsyncGenerator<RecordRange> {
   const failure = (cause: string) =>
     new Error(`${partition.topic}-${partition.partition} cannot be read: ${cause}`);
-  for (let next = start; Math.max(next, partition.logStartOffset) < end; ) {
+  for (let next = start; Math.max(next, partition.logStartOffset) < end;) {
     const offset = Math.max(next, partition.logStartOffset);
     // Cached reads resolve without I/O and would starve the event loop.
     await nextSlice('indexes');

@@ -14,7 +14,7 @@ const ORIGIN_NAME = Buffer.from(ORIGIN_ATTRIBUTE);
 
 /** Whether the current record was published with this origin. */
 export function hasOrigin(cursor: RecordCursor, origin: Buffer): boolean {
-  for (cursor.rewindAttributes(); cursor.nextAttribute(); )
+  for (cursor.rewindAttributes(); cursor.nextAttribute();)
     if (keyEquals(ORIGIN_NAME, cursor.bytes, cursor.nameStart, cursor.nameEnd))
       return keyEquals(origin, cursor.bytes, cursor.itemStart, cursor.itemEnd);
   return false;

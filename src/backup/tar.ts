@@ -34,7 +34,7 @@ export async function* readTar(
 ): AsyncGenerator<SnapshotFile> {
   const items = parse(input, Buffer.from(`${firstPath}\0`));
   async function* body({ size, path }: ReadEntry): AsyncGenerator<Buffer> {
-    for (let remaining = size; remaining > 0; ) {
+    for (let remaining = size; remaining > 0;) {
       const { value } = await items.next();
       if (!Buffer.isBuffer(value)) throw new BackupError('damaged', `${path} is incomplete`);
       remaining -= value.length;

@@ -6,14 +6,7 @@ const HOUR_MS = 60 * MINUTE_MS;
 const EVENT_MS = 24 * HOUR_MS;
 
 type Kind =
-  | 'gap'
-  | 'generation'
-  | 'damage'
-  | 'ledger'
-  | 'missed-point'
-  | 'pruning'
-  | 'shared-disk'
-  | 'versions';
+  'gap' | 'generation' | 'damage' | 'ledger' | 'missed-point' | 'pruning' | 'shared-disk' | 'versions';
 
 export class Warnings {
   readonly #clock: Clock;

@@ -142,8 +142,7 @@ function override(
 }
 
 type KeyLookup =
-  | { readonly path: Path; readonly node: ValueNode }
-  | { readonly message: string; readonly hint?: string };
+  { readonly path: Path; readonly node: ValueNode } | { readonly message: string; readonly hint?: string };
 
 function findKey(values: RawTable, schema: SchemaNode, key: string, syntax: KeySyntax): KeyLookup {
   let node = schema;

@@ -187,7 +187,7 @@ export class Participant {
       const start = Math.max(end - count, partition.logStartOffset);
       let found: number | undefined;
       for await (const range of readRanges(partition, start, end, TAIL_READ_BYTES))
-        for (cursor.reset(range); cursor.nextBatch(); )
+        for (cursor.reset(range); cursor.nextBatch();)
           while (cursor.nextRecord()) if (cursor.offset < endOffset) found = cursor.offset + 1;
       if (found !== undefined) return found;
       end = start;

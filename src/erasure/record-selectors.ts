@@ -50,7 +50,7 @@ export function selectorOf(hub: Hub, { topic, partition }: Partition, selection:
 function originalTopics(hub: Hub, cursor: BatchCursor): string[] {
   const { bytes } = cursor;
   const headers: ValueHeader[] = [];
-  for (cursor.rewindHeaders(); cursor.nextHeader(); ) {
+  for (cursor.rewindHeaders(); cursor.nextHeader();) {
     const value = cursor.itemEnd < 0 ? null : bytes.subarray(cursor.itemStart, cursor.itemEnd);
     headers.push({ name: bytes.subarray(cursor.nameStart, cursor.nameEnd), value });
   }

@@ -27,7 +27,7 @@ export function splitBatches(bytes: Buffer, aborted: readonly AbortedTransaction
   const upcoming = aborted.toSorted((a, b) => b.firstOffset - a.firstOffset);
   const abortedProducers = new Set<number>();
   const batches: FetchedBatch[] = [];
-  for (let at = 0; at + LEADER_EPOCH_AT <= bytes.length; ) {
+  for (let at = 0; at + LEADER_EPOCH_AT <= bytes.length;) {
     if (at + LEADER_EPOCH_AT + bytes.readInt32BE(at + BATCH_LENGTH_AT) > bytes.length) break;
     const batch = readRecordBatch(bytes, at, bytes.length);
     checkBatchCrc(batch);

@@ -42,7 +42,7 @@ export class SchemaIds {
     this.#addRegistration(record);
     this.#addReference(bytes, record.keyStart, record.keyEnd);
     this.#addReference(bytes, record.valueStart, record.valueEnd);
-    for (record.rewindHeaders(); record.nextHeader(); ) {
+    for (record.rewindHeaders(); record.nextHeader();) {
       const { nameStart, nameEnd, itemStart, itemEnd } = record;
       if (bytes[itemStart] !== MAGIC_ID) continue;
       if (SCHEMA_HEADERS.some((name) => name.compare(bytes, nameStart, nameEnd) === 0))

@@ -64,7 +64,7 @@ export class LogWriter implements LogOutput {
       this.#chunk = NO_BYTES;
       sleep(IN_FLIGHT_WAIT_MS);
     }
-    for (let waitedMs = 0; waitedMs < EXIT_WAIT_MS && this.#hasChunk(); ) {
+    for (let waitedMs = 0; waitedMs < EXIT_WAIT_MS && this.#hasChunk();) {
       try {
         this.#onWritten(this.#device.writeNow(this.#chunk));
         waitedMs = 0;

@@ -39,7 +39,7 @@ export class BlockCache {
     while (entries.length > 0 && entries[0]!.block.start < logStartOffset) this.#remove(entries[0]!);
     const nowMs = this.#now();
     const blocks: Block[] = [];
-    for (let index = firstEndingAfter(entries, range.start); index < entries.length; ) {
+    for (let index = firstEndingAfter(entries, range.start); index < entries.length;) {
       const entry = entries[index]!;
       if (entry.block.start >= range.end) break;
       if (entry.expiresAtMs <= nowMs || isStale?.(entry.block)) {

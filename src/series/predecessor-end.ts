@@ -23,12 +23,12 @@ export async function findPredecessorEnd(search: Search, { start, end }: Offsets
 
 /** The offset after the first record in `[start, end)`, if that arrived before the removal. */
 async function endOfEarlier({ hub, predecessor, read }: Search, start: number, end: number) {
-  for (let offset = start; offset < end; ) {
+  for (let offset = start; offset < end;) {
     const range = await read(offset);
     if (range.refused !== undefined) throw new Error(range.message);
     try {
       const cursor = hub.cursor();
-      for (cursor.reset(range); cursor.nextBatch(); )
+      for (cursor.reset(range); cursor.nextBatch();)
         while (!cursor.batchIsControl && cursor.nextRecord()) {
           if (cursor.offset < start) continue;
           const { arrivalStamp: stamp, timestampMs } = cursor;

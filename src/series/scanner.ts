@@ -55,7 +55,7 @@ export class Scanner {
   /** Scans until the offsets or the ranges end, or until the job has done its share of work. */
   async run(nextRange: () => Promise<RecordRange | undefined>): Promise<void> {
     const { offsets } = this.#job;
-    for (let bytes = 0; bytes < SCANNED_BYTES_MAX && this.#end < offsets.end; ) {
+    for (let bytes = 0; bytes < SCANNED_BYTES_MAX && this.#end < offsets.end;) {
       const read = await nextRange();
       if (read === undefined || read.nextOffset <= this.#end) break;
       const range = markCommittedOnly({ ...read });
@@ -95,7 +95,7 @@ export class Scanner {
     const { skipsFromMs, offsets } = this.#job;
     let minMs = Number.POSITIVE_INFINITY;
     let maxMs = Number.NEGATIVE_INFINITY;
-    for (cursor.reset(range); cursor.nextBatch(); ) {
+    for (cursor.reset(range); cursor.nextBatch();) {
       while (cursor.nextRecord()) {
         if (cursor.timestampMs < skipsFromMs) return false;
         minMs = Math.min(minMs, cursor.timestampMs);
@@ -132,7 +132,7 @@ export class Scanner {
     const filter = this.#filter;
     filter.minMs = minMs;
     filter.maxMs = maxMs;
-    for (cursor.reset(range); cursor.nextBatchFor(filter, end) && cursor.batchBaseOffset < end; ) {
+    for (cursor.reset(range); cursor.nextBatchFor(filter, end) && cursor.batchBaseOffset < end;) {
       while (cursor.nextRecord() && cursor.offset < end) {
         const { timestampMs, offset } = cursor;
         if (offset < start) continue;

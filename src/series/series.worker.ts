@@ -76,7 +76,7 @@ function extend(job: ExtractJob): ExtractReply {
   if (!job.isCompacted && hasGaps(range, offset)) return 'has-gaps';
   const { writer } = building;
   const selector = selectorOf(job, []);
-  for (cursor.reset(markCommittedOnly(range)); cursor.nextBatch(); )
+  for (cursor.reset(markCommittedOnly(range)); cursor.nextBatch();)
     while (cursor.nextRecord()) {
       const topic = cursor.offset >= offset && cursor.offset < end ? selector.select(cursor) : undefined;
       if (topic !== undefined) writer.add(topic, cursor);

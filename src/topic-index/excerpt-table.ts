@@ -70,7 +70,7 @@ export function findExcerpt(table: string, offset: number): LocatedExcerpt | und
   const reader = new RowReader(table);
   reader.at = BATCH_FRAME_BYTES;
   let position = reader.varint() + BATCH_FRAME_BYTES;
-  for (let endOffset = 0, stamp = 0; reader.at < table.length; ) {
+  for (let endOffset = 0, stamp = 0; reader.at < table.length;) {
     endOffset += reader.varint();
     const byteLength = reader.varint();
     const recordCount = reader.varint();

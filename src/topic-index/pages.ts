@@ -107,7 +107,7 @@ function collectChunk(
 /** The page's last excerpt table whose key is at most `key`. */
 export function floorTable(page: string, key: string): string | undefined {
   let table: string | undefined;
-  for (const reader = new RowReader(page); reader.at < page.length; ) {
+  for (const reader = new RowReader(page); reader.at < page.length;) {
     const entryKey = reader.field();
     if (entryKey > key) break;
     const value = reader.field();

@@ -126,7 +126,7 @@ export class PartitionIndex {
   /** See `TopicIndex.firstLevelOf`. */
   firstLevelOf(from: number, to: number): string | undefined {
     let level: string | undefined;
-    for (let offset = from; offset < to; ) {
+    for (let offset = from; offset < to;) {
       const [span] = this.around(offset);
       if (span === undefined || span.to <= offset) return undefined;
       level = commonLevel(level, span.firstLevel);

@@ -200,7 +200,7 @@ export function* mergePages(spans: readonly (readonly Buffer[])[], writer: SpanW
 
 /** Returns false after the last entry. Merges are too rare to stay optimized, and `for…of` would then allocate. */
 function mergePage(inputs: readonly EntryCursor[], writer: SpanWriter): boolean {
-  for (let startsPage = false; !startsPage; ) {
+  for (let startsPage = false; !startsPage;) {
     let lowest: string | undefined;
     let valueBytes = 0;
     for (let at = 0; at < inputs.length; at++) {

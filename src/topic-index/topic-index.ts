@@ -169,7 +169,7 @@ export class HubTopicIndex implements TopicIndex {
   async #loadStoredPartitions(): Promise<void> {
     const { store } = this.#context;
     const { topics, cluster } = this.#hub;
-    for (let name = await store.floor('\xff'); name !== undefined && this.#closing === undefined; ) {
+    for (let name = await store.floor('\xff'); name !== undefined && this.#closing === undefined;) {
       const [topicId = '', number] = name.split(' ');
       const partition = topics.getById(topicId)?.partitions[Number(number)];
       const index = partition && this.#indexOf(partition);

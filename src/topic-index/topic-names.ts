@@ -90,7 +90,7 @@ export class TopicNames {
     const pivot = this.#byteAt(ids[(from + to) >> 1]!, depth);
     let lowerEnd = from;
     let higherStart = to;
-    for (let at = from; at < higherStart; ) {
+    for (let at = from; at < higherStart;) {
       const id = ids[at]!;
       const byte = this.#byteAt(id, depth);
       if (byte < pivot) {

@@ -20,7 +20,7 @@ export interface StoredBatch {
 /** Ends before the first batch that is incomplete or fails its checksum. */
 export function* intactBatches(bytes: Buffer): Generator<StoredBatch> {
   const view = viewOf(bytes);
-  for (let at = 0; at < bytes.length && verifyBatch(bytes, view, at, bytes.length) === 'good'; ) {
+  for (let at = 0; at < bytes.length && verifyBatch(bytes, view, at, bytes.length) === 'good';) {
     const end = at + batchByteLengthAt(view, at);
     yield {
       bytes: bytes.subarray(at, end),

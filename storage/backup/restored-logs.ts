@@ -84,7 +84,7 @@ export class RestoredLogs {
     if (segment === undefined) return;
     const file = await fs.open(segment.path, 'r+');
     try {
-      for (let at = 0; at < content.length; )
+      for (let at = 0; at < content.length;)
         at += (await file.write(content, at, content.length - at, position + at)).bytesWritten;
       await segment.pacer.onWritten(file, content.length);
       segment.missingBytes -= content.length;

@@ -47,7 +47,7 @@ export class LruList<T extends LruNode<T>> {
 
   /** Iterates oldest first. The current item may be removed during iteration. */
   *[Symbol.iterator](): Generator<T, void> {
-    for (let item = this.#oldest; item !== undefined; ) {
+    for (let item = this.#oldest; item !== undefined;) {
       const { newer } = item;
       yield item;
       item = newer;

@@ -215,7 +215,7 @@ export class TailCache {
 
   /** Returns false if it has stopped at a recent chunk. */
   #evictFrom(list: LruList<Chunk>, limitBytes: number, addedBeforeMs: number): boolean {
-    for (let next = list.oldest; next !== undefined && this.#bytes > limitBytes; ) {
+    for (let next = list.oldest; next !== undefined && this.#bytes > limitBytes;) {
       const chunk = next;
       if (chunk.addedAtMs >= addedBeforeMs) return false;
       next = chunk.newer;

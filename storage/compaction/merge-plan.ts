@@ -14,7 +14,7 @@ export function planMerges<Candidate extends MergeCandidate>(
   bytesMax: number,
 ): Candidate[][] {
   const groups: Candidate[][] = [];
-  for (let start = 0; start < candidates.length; ) {
+  for (let start = 0; start < candidates.length;) {
     const length = longestGroupAt(candidates, start, bytesMax);
     if (length > 1) groups.push(candidates.slice(start, start + length));
     start += length;

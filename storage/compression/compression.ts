@@ -60,7 +60,7 @@ export class Compression {
   async freeSpace(logs: () => readonly PartitionLog[]): Promise<void> {
     if (this.#isFreeingSpace) return;
     this.#isFreeingSpace = true;
-    for (let hasProgress = true; hasProgress; ) {
+    for (let hasProgress = true; hasProgress;) {
       hasProgress = false;
       for (const log of logs()) {
         // A long compaction must not hold up the other logs. The next measurement tries again.

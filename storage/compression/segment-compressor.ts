@@ -132,7 +132,7 @@ export class SegmentCompressor {
       if (step !== 'good') throw reportCorruptBatch(log.partition, segment, scan.position);
       this.#endOffset = batchLastOffsetAt(scan.view, scan.at) + 1;
       if (this.#endOffset > segment.endOffset) return;
-      for (let at = scan.at, end = at + scan.byteLength; at < end; ) {
+      for (let at = scan.at, end = at + scan.byteLength; at < end;) {
         const count = scan.bytes.copy(block, filledBytes, at, end);
         at += count;
         filledBytes = (filledBytes + count) % blockBytes;

@@ -38,7 +38,7 @@ export function excerptsOf({ bytes, view = viewOf(bytes) }: RecordRange, batchSt
   const end = batchStart + batchByteLengthAt(view, batchStart);
   const stamps = new StampScanner();
   stamps.reset(batchStart + BATCH_FRAME_BYTES);
-  for (let at = batchStart + BATCH_FRAME_BYTES; at < end; ) {
+  for (let at = batchStart + BATCH_FRAME_BYTES; at < end;) {
     const start = at;
     let lastAt = at;
     let recordCount = 0;

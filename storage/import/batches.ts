@@ -57,7 +57,7 @@ export class ImportEncoder {
   /** Keeps gaps between the offsets, as compaction does. */
   *records(records: ImportedRecords): Generator<ImportedBatch> {
     const writer = this.#writer;
-    for (let hasRecord = records.nextRecord(); hasRecord; ) {
+    for (let hasRecord = records.nextRecord(); hasRecord;) {
       let endOffset = records.offset;
       this.#begin(endOffset, { logAppendTime: records.batchIsLogAppendTime });
       for (; hasRecord && writer.byteLength < SPLIT_BYTES; hasRecord = records.nextRecord()) {

@@ -51,7 +51,7 @@ export async function* inspectBatches(
   const file = await fileSystem.open(path, 'read');
   try {
     let end = size;
-    for (let position = 0; position < end; ) {
+    for (let position = 0; position < end;) {
       const scan = new BatchScan(position, end);
       let status = await nextStatus(scan, file);
       while (status === 'good') {
@@ -132,7 +132,7 @@ async function sizeAfterTruncation(fileSystem: FileSystem, path: string, end: nu
 async function nextBatchPosition(file: OpenFile, from: number, end: number): Promise<number> {
   const window = Buffer.allocUnsafeSlow(Math.min(SCAN_BYTES, end - from));
   const view = viewOf(window);
-  for (let position = from; position + BATCH_FRAME_BYTES <= end; ) {
+  for (let position = from; position + BATCH_FRAME_BYTES <= end;) {
     const bytesRead = await file.read(window, 0, Math.min(window.length, end - position), position);
     const lastCandidateAt = bytesRead - BATCH_FRAME_BYTES;
     if (lastCandidateAt < 0) return end;

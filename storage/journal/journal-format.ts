@@ -137,7 +137,7 @@ export function decodeJournalFile(
     ranges ??= new RangeChecksums(bytes);
     return ranges.checksum(at + BLOCK_LENGTH_AT, end, seed);
   };
-  for (let at = 0; at >= 0 && at + BLOCK_HEADER_BYTES <= bytes.length; ) {
+  for (let at = 0; at >= 0 && at + BLOCK_HEADER_BYTES <= bytes.length;) {
     const end = at + bytes.readUInt32BE(at + BLOCK_LENGTH_AT);
     const hasValidLength = end > at + BLOCK_HEADER_BYTES && end <= bytes.length;
     if (!hasValidLength || checksumOf(at, end) !== bytes.readUInt32BE(at + BLOCK_CHECKSUM_AT)) {
@@ -159,7 +159,7 @@ export function decodeJournalFile(
 
 /** Returns false if an entry is malformed. */
 function decodeEntries(block: Buffer, patches: Map<string, SegmentPatch>): boolean {
-  for (let at = BLOCK_HEADER_BYTES; at < block.length; ) {
+  for (let at = BLOCK_HEADER_BYTES; at < block.length;) {
     const targetStart = at + ENTRY_HEADER_BYTES;
     if (targetStart > block.length) return false;
     const dataStart = targetStart + block.readUInt16BE(at);

@@ -120,7 +120,7 @@ function parseManifest(bytes: Buffer): { logNumber: number; tableSizes: Map<numb
 function parseLog(bytes: Buffer): Buffer {
   const payloads: Buffer[] = [];
   let completeCount = 0;
-  for (let at = 0; at + LOG_HEADER_BYTES <= bytes.length; ) {
+  for (let at = 0; at + LOG_HEADER_BYTES <= bytes.length;) {
     if (!isValidFragment(bytes, at)) {
       check(isTornWrite(bytes, at), `checksum mismatch in the record at byte ${at}`);
       break;

@@ -46,7 +46,7 @@ async function hasDeviceTimestamps(log: LogContext, segment: Segment): Promise<b
 }
 
 async function search({ partition }: LogContext, { baseOffset, endOffset }: Segment): Promise<boolean> {
-  for (let offset = Math.max(baseOffset, partition.logStartOffset); offset < endOffset; ) {
+  for (let offset = Math.max(baseOffset, partition.logStartOffset); offset < endOffset;) {
     const range = await partition.read(offset, READ_BYTES, endOffset);
     const isFound = range.bytes.subarray(range.start, range.end).includes(ENCODED_ATTRIBUTE);
     range.release?.();

@@ -67,7 +67,7 @@ export class DecompressedRuns {
   }
 
   #startAhead(descriptor: number, blocks: Blocks, start: number, end: number): void {
-    for (let next = start; next < Math.min(end, blocks.byteSize); ) {
+    for (let next = start; next < Math.min(end, blocks.byteSize);) {
       const stored = readFrames(descriptor, blocks, next, end);
       if (stored === undefined) return;
       const { position, frames, contentBytes } = stored;

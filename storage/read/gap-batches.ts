@@ -47,7 +47,7 @@ export function gapMarkers(
 /** @param range any part of the gap that the markers belong to */
 export function gapBatches(segment: Segment, range: OffsetRange, markers: readonly GapMarker[]): Buffer {
   const batches: Buffer[] = [];
-  for (let { offset } = range; offset < range.endOffset; ) {
+  for (let { offset } = range; offset < range.endOffset;) {
     const epoch = epochAt(segment, offset);
     const marker = markers.find((next) => next.offset >= offset);
     if (marker?.offset === offset) {

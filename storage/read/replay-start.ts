@@ -44,7 +44,7 @@ async function endOfStoredBefore(search: ReplaySearch, start: number): Promise<n
     if (((index ?? times)?.appendedAtMs ?? timeMs) >= timeMs) break;
     end = Math.min(endOffset, upTo);
   }
-  for (let low = end, high = upTo; low < high; ) {
+  for (let low = end, high = upTo; low < high;) {
     const middle = Math.floor((low + high) / 2);
     const record = await probe(search, middle);
     if (record === undefined || (record.arrivalMs ?? -1) >= timeMs) high = middle;
@@ -96,10 +96,10 @@ async function scan(
 ): Promise<number> {
   const cursor = new BatchCursor();
   let bytes = 0;
-  for (let offset = from; offset < to; ) {
+  for (let offset = from; offset < to;) {
     const range = await partition.read(offset, readBytes, upTo);
     try {
-      for (cursor.reset(range); cursor.nextBatch(); )
+      for (cursor.reset(range); cursor.nextBatch();)
         while (!cursor.batchIsControl && cursor.nextRecord()) {
           if (cursor.offset < from) continue;
           if (cursor.offset >= to || !visit(cursor)) return bytes;

@@ -154,7 +154,7 @@ export class TimeLookup {
     timestampMs: number,
   ): Promise<TimestampedOffset | undefined> {
     const cursor = new BatchCursor();
-    for (let offset = fromOffset; offset < upTo; ) {
+    for (let offset = fromOffset; offset < upTo;) {
       const range = await (offset === fromOffset
         ? this.#options.readIsolated(offset, firstBytes, upTo)
         : this.#options.partition.read(offset, LOOKUP_READ_BYTES, upTo));

@@ -18,7 +18,7 @@ export async function readLastRecord(log: ReadableLog): Promise<{ timestampMs: n
   for (let count = 0; count < BATCHES_MAX && offset >= log.logStartOffset; count++) {
     const range = await log.read(offset, 1, log.logEndOffset).catch(() => undefined);
     if (range === undefined) break;
-    for (cursor.reset(range); cursor.nextBatch(); )
+    for (cursor.reset(range); cursor.nextBatch();)
       while (cursor.nextRecord()) {
         if (count === 0) last.timestampMs = cursor.timestampMs;
         last.stamp = Math.max(last.stamp, cursor.arrivalStamp);

@@ -306,7 +306,7 @@ async function rewrite(
 ): Promise<void> {
   const bytes = Buffer.allocUnsafeSlow(Math.min(end - from, SCAN_BYTES));
   try {
-    for (let position = from; position < end; ) {
+    for (let position = from; position < end;) {
       const count = await handle.read(bytes, 0, Math.min(bytes.length, end - position), position);
       if (count === 0) return;
       await handle.write(bytes, 0, count, position);
@@ -353,7 +353,7 @@ export async function backUpRange(
   const copy = await store.fileSystem.open(path, 'create');
   try {
     const bytes = Buffer.allocUnsafeSlow(Math.min(length, SCAN_BYTES));
-    for (let copiedBytes = 0; copiedBytes < length; ) {
+    for (let copiedBytes = 0; copiedBytes < length;) {
       const count = await handle.read(
         bytes,
         0,

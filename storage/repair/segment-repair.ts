@@ -114,7 +114,7 @@ async function rewrite(repair: Repair, copier: RangeCopier): Promise<void> {
   let endOffset = segment.baseOffset;
   const append = async (bytes: Buffer): Promise<void> => {
     ensureCurrent(repair);
-    for (cursor.reset({ bytes, start: 0, end: bytes.length, nextOffset: 0 }); cursor.nextBatch(); ) {
+    for (cursor.reset({ bytes, start: 0, end: bytes.length, nextOffset: 0 }); cursor.nextBatch();) {
       if (!file.fits(cursor)) await file.ensureCapacity(cursor);
       file.begin(cursor);
       while (cursor.nextRecord()) file.keep(cursor);

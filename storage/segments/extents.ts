@@ -173,7 +173,7 @@ export async function findNextBatch(
 async function* candidatePositions(file: Readable, start: number, end: number): AsyncGenerator<number, void> {
   const bytes = Buffer.allocUnsafeSlow(Math.min(SCAN_BYTES, end - start));
   const view = viewOf(bytes);
-  for (let position = start; end - position >= BATCH_FRAME_BYTES; ) {
+  for (let position = start; end - position >= BATCH_FRAME_BYTES;) {
     const length = await file.read(bytes, 0, Math.min(bytes.length, end - position), position);
     const statedEnd = position === start ? start + batchByteLengthAt(view, 0) : start;
     if (statedEnd > start && statedEnd <= end) yield statedEnd;

@@ -23,7 +23,7 @@ const FIRST_READ_BYTES = 4096;
  */
 export async function batchEndingAt(file: OpenFile, position: number): Promise<EpochEnd | undefined> {
   const lengthMax = Math.min(position, BATCH_BYTES_MAX);
-  for (let length = 0; length < lengthMax; ) {
+  for (let length = 0; length < lengthMax;) {
     length = Math.min(lengthMax, length * 16 || FIRST_READ_BYTES);
     const bytes = Buffer.allocUnsafeSlow(length);
     if ((await file.read(bytes, 0, length, position - length)) < length) return undefined;

@@ -6,7 +6,7 @@ import { SCAN_BYTES } from '../limits.ts';
 export async function endOfNonZeroBytes(file: OpenFile, from: number, end: number): Promise<number> {
   const block = Buffer.allocUnsafeSlow(Math.min(SCAN_BYTES, Math.max(0, end - from)));
   const zeros = Buffer.alloc(block.length);
-  for (let blockEnd = end; blockEnd > from; ) {
+  for (let blockEnd = end; blockEnd > from;) {
     const start = Math.max(from, blockEnd - block.length);
     const count = await file.read(block, 0, blockEnd - start, start);
     let at = count;

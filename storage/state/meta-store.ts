@@ -19,8 +19,7 @@ export interface MetaEntry {
 }
 
 export type MetaCondition =
-  | { readonly key: string; readonly revision: number }
-  | { readonly key: string; readonly absent: true };
+  { readonly key: string; readonly revision: number } | { readonly key: string; readonly absent: true };
 
 /** Applied atomically if every condition holds. A key may appear only once across `put` and `delete`. */
 export interface MetaTransaction {

@@ -83,7 +83,7 @@ async function copyFile(
     const pacer = new FlushPacer();
     let position = start;
     do {
-      for (const end = Math.min(bytes, position + MARK_INTERVAL_BYTES); position < end; ) {
+      for (const end = Math.min(bytes, position + MARK_INTERVAL_BYTES); position < end;) {
         const length = await input.read(block, 0, Math.min(block.length, end - position), position);
         if (length === 0) throw new StorageError('io', `${from} is shorter than ${bytes} bytes`);
         await pacer.write(output, block.subarray(0, length), position);

@@ -103,7 +103,7 @@ export function copyBatch(batch: EncodedBatch, writer: RecordSink, stamps: reado
   writer.isMarked = isMarked;
   if (needsFlush) writer.needsFlush = true;
   writer.lastingSource = bytes;
-  for (let at = 0; cursor.nextRecord(); ) {
+  for (let at = 0; cursor.nextRecord();) {
     if (at < stamps.length && stamps[at] === cursor.offset) {
       writer.stamp = stamps[at + 1]!;
       at += 2;

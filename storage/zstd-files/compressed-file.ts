@@ -78,7 +78,7 @@ export class CompressedFile implements OpenFile {
     const end = Math.min(position + length, byteSize);
     if (end <= position) return 0;
     const endBlock = Math.ceil(end / blockBytes);
-    for (let next = position; next < end; ) {
+    for (let next = position; next < end;) {
       const block = Math.floor(next / blockBytes);
       const cached = this.#cache.blocks.get(`${this.key}:${block}`);
       const content = cached ?? (await this.#load(block, endBlock));

@@ -192,7 +192,7 @@ async function maintain(directory: string, isEnough: IsEnough): Promise<void> {
 
 /** Waits until enough has been merged, and then until several maintenance cycles in a row have merged nothing. */
 async function awaitMerges({ adminUrl }: HubProcess, intervalMs: number, isEnough: IsEnough): Promise<void> {
-  for (let previous = -1, unchanged = 0; unchanged < 5; ) {
+  for (let previous = -1, unchanged = 0; unchanged < 5;) {
     await delay(intervalMs);
     const metrics = await (await fetch(`${adminUrl}/metrics`)).text();
     const merges = Number(/^polylog_log_merges_total\S*"merged"\S* (.*)$/m.exec(metrics)![1]);

@@ -51,7 +51,7 @@ export function measurePacedBaseline(
   const startMs = performance.now();
   const dueMs = (record: number): number => startMs + (record * 1_000) / perSecond;
   try {
-    for (let written = 0; written < count; ) {
+    for (let written = 0; written < count;) {
       const arrived = Math.min(count, Math.floor(((performance.now() - startMs) * perSecond) / 1_000) + 1);
       if (arrived <= written) continue;
       writeSync(file, bytes, 0, Math.round((arrived - written) * recordBytes));

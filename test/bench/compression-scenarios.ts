@@ -120,7 +120,7 @@ export async function produce(
   count: number,
 ): Promise<void> {
   const kafka = await RawKafka.connect(hub.kafkaPort);
-  for (let sent = 0; sent < count; ) {
+  for (let sent = 0; sent < count;) {
     const window = Array.from({ length: Math.min(64, count - sent) }, () =>
       kafka.produce(topic, 0, batches[sent++ % batches.length]!),
     );

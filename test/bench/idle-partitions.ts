@@ -50,7 +50,7 @@ async function createPartitions(directory: string, partitions: readonly number[]
 
 /** Waits for background manifest writes, because queued writes hold memory. */
 async function whenQuiet(): Promise<void> {
-  for (let last = 0; ; ) {
+  for (let last = 0; ;) {
     await new Promise((resolve) => setTimeout(resolve, 1000));
     const { fsWrite } = process.resourceUsage();
     const switches = process.resourceUsage().voluntaryContextSwitches + fsWrite;

@@ -72,7 +72,7 @@ export class MeasuredHub {
 export async function whenQuiet(pid: number): Promise<void> {
   const untilMs = performance.now() + QUIET_WAIT_MS;
   let before = cpuMicroseconds(pid);
-  for (let quiet = 0; quiet < QUIET_STEPS && performance.now() < untilMs; ) {
+  for (let quiet = 0; quiet < QUIET_STEPS && performance.now() < untilMs;) {
     await setTimeout(QUIET_STEP_MS);
     const now = cpuMicroseconds(pid);
     quiet = now - before < QUIET_STEP_CPU_MICROSECONDS ? quiet + 1 : 0;

@@ -128,7 +128,7 @@ async function inspectAfterRestart(
 ): Promise<Pick<StopFigures, 'spareRecords' | 'recoveredBytes' | 'wasClean' | 'topics'>> {
   const hub = await startHubProcess(directory);
   let [records, topics] = [0, 0];
-  for (let next: string | null = ''; next !== null; ) {
+  for (let next: string | null = ''; next !== null;) {
     const response = await fetch(
       `${hub.adminUrl}/api/v1/topics?limit=1000${next === '' ? '' : `&cursor=${next}`}`,
     );

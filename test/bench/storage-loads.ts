@@ -91,7 +91,7 @@ export async function plainReads(paths: readonly string[]): Promise<number> {
   const startedMs = performance.now();
   for (const path of paths) {
     const file = await open(path, 'r');
-    for (let position = 0; ; ) {
+    for (let position = 0; ;) {
       const { bytesRead } = await file.read(bytes, 0, bytes.length, position);
       if (bytesRead === 0) break;
       position += bytesRead;
@@ -106,7 +106,7 @@ export async function logReads(log: PartitionLog, maxBytes: number, withRecords:
   const cursor = new BatchCursor();
   const end = log.flushedOffset;
   const startedMs = performance.now();
-  for (let offset = log.logStartOffset; offset < end; ) {
+  for (let offset = log.logStartOffset; offset < end;) {
     const range = log.readCached(offset, maxBytes, end) ?? (await log.read(offset, maxBytes, end));
     if (withRecords) {
       cursor.reset(range);

@@ -176,7 +176,7 @@ test.for(SEEDS.flatMap((seed) => CASES.map((row) => [seed, ...row] as const)))(
     const startedAtMs = Date.now();
     let pointAtMs = await untilNewPoint();
     const faults = [...kills, target.kill];
-    for (const remaining = [...faults]; remaining.length > 0; ) {
+    for (const remaining = [...faults]; remaining.length > 0;) {
       const [kill] = remaining.splice(Math.floor(random() * remaining.length), 1);
       // The next point begins one interval after the last. Two of three faults aim at its capture and upload.
       const phase = random() < 2 / 3 ? 1 + random() / 10 : random();

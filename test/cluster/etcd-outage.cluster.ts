@@ -27,7 +27,7 @@ test('60 s without etcd fails no produce, and a node that starts meanwhile says 
   const newcomer = await cluster.createHub('newcomer', { nodeId: 4 });
   await cluster.etcd.stop();
   const commands = Promise.all([newcomer.command('start'), newcomer.command('cluster', 'init')]);
-  for (const endMs = performance.now() + OUTAGE_MS; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + OUTAGE_MS; performance.now() < endMs;) {
     for (const partition of [0, 1, 2]) {
       const responses = await Promise.all(
         connections.map((raw) => raw.produce('unretried', partition, batch)),

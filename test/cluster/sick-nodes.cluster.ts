@@ -130,7 +130,7 @@ test('a node that reaches only etcd stays unready, however often it registers', 
         [partitions, partitions, 0],
       );
     });
-  for (const end = registrations() + 2; registrations() < end; ) {
+  for (const end = registrations() + 2; registrations() < end;) {
     expect(await Promise.all(cluster.hubs.map(readiness))).toEqual([200, 200, 503]);
     await writeEverywhere(one);
   }

@@ -389,7 +389,7 @@ export class TrackedLog {
   /** The highest offset from which the uncompressed records could still fill the limit. */
   #excessEnd(retentionBytes: number): number {
     let offset = this.records.length;
-    for (let bytes = 0; bytes < retentionBytes && offset > 0; ) {
+    for (let bytes = 0; bytes < retentionBytes && offset > 0;) {
       const { key, value } = this.records[--offset]!;
       bytes += RECORD_OVERHEAD_BYTES_MAX + (key?.length ?? 0) + (value?.length ?? 0);
     }
@@ -500,7 +500,7 @@ export async function readTo(
   maxBytes: number,
 ): Promise<ReadRecord[]> {
   const records: ReadRecord[] = [];
-  for (let offset = from; offset < upTo; ) {
+  for (let offset = from; offset < upTo;) {
     const range = await log.read(offset, maxBytes, upTo);
     // Compaction may have removed the rest of the range.
     if (range.end === range.start && range.nextOffset === offset) return records;

@@ -1131,7 +1131,7 @@ class Program {
     const { logStartOffset } = this.#handleOf(partition);
     const records: FetchedRecord[] = [];
     let [lastStableOffset, highWatermark] = [-1, -1];
-    for (let offset = logStartOffset; ; ) {
+    for (let offset = logStartOffset; ;) {
       const options = {
         partition: partition.partition,
         isolationLevel,

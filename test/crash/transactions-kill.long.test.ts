@@ -176,7 +176,7 @@ async function compare(
 /** Returns the worker's transaction numbers visible under read_committed. The partition must be stable. */
 async function committedOf(socket: KafkaSocket, partition: number, id: string): Promise<number[]> {
   const numbers: number[] = [];
-  for (let offset = 0; ; ) {
+  for (let offset = 0; ;) {
     const request = fetchOf(TOPIC, offset, { partition, isolationLevel: 1 });
     const { responses } = await socket.request(api.fetch, 11, request);
     const { errorCode, lastStableOffset, highWatermark, records, abortedTransactions } =

@@ -79,7 +79,7 @@ describe.each([1, 3])('with %i node(s)', (nodes) => {
     expect(await client.keys('readings @2026-01-01')).toEqual(['2026-01-01', '2026-01-02']);
     expect(await client.keys('readings :@2025-12-01')).toEqual(['2025-11-30']);
     const paged: string[] = [];
-    for (let query = 'from=@2025-12-01&to=@2026-01-01'; query !== 'cursor=null'; ) {
+    for (let query = 'from=@2025-12-01&to=@2026-01-01'; query !== 'cursor=null';) {
       const { keys, next } = await client.read('readings', `${query}&limit=1`);
       paged.push(...keys);
       query = `cursor=${next}`;

@@ -157,7 +157,7 @@ export async function openAndRead({ files: image, rows }: StoredLog): Promise<Ob
 /** Reads one batch at a time, so that every batch needs an offset lookup. */
 async function readInto(records: Map<number, string>, log: PartitionLog): Promise<void> {
   const cursor = new BatchCursor();
-  for (let offset = log.logStartOffset; offset < log.logEndOffset; ) {
+  for (let offset = log.logStartOffset; offset < log.logEndOffset;) {
     const range = await log.read(offset, 1, log.logEndOffset);
     if (range.nextOffset === offset)
       throw new Error(`empty read at offset ${offset}, below log end ${log.logEndOffset}`);

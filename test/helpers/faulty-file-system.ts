@@ -616,7 +616,7 @@ function persistedChangeCount(
 }
 
 function* sectors(from: number, to: number): Generator<readonly [start: number, end: number]> {
-  for (let start = from; start < to; ) {
+  for (let start = from; start < to;) {
     const end = Math.min(to, start + SECTOR_BYTES - (start % SECTOR_BYTES));
     yield [start, end];
     start = end;

@@ -131,7 +131,7 @@ export class RawKafka {
   /** Every record from `offset` to the high watermark. */
   async fetchAll(topic: string, partition: number, offset = 0): Promise<FetchedRecord[]> {
     const records: FetchedRecord[] = [];
-    for (let next = offset; ; ) {
+    for (let next = offset; ;) {
       const response = await this.fetch(topic, partition, next);
       if (response.error !== 0) throw new Error(`fetch at ${next}: error ${response.error}`);
       records.push(...response.records);
@@ -236,7 +236,7 @@ export function recordBatch(
 
 function readBatches(bytes: Buffer, fromOffset: number): FetchedRecord[] {
   const records: FetchedRecord[] = [];
-  for (let start = 0; start + 61 <= bytes.length; ) {
+  for (let start = 0; start + 61 <= bytes.length;) {
     const end = start + 12 + bytes.readInt32BE(start + 8);
     if (end > bytes.length) break;
     const expected = bytes.readUInt32BE(start + 17);

@@ -20,10 +20,7 @@ export interface SentRecord {
 }
 
 type Answer =
-  | number
-  | { status: number; headers?: OutgoingHttpHeaders; body?: string }
-  | 'hang'
-  | 'disconnect';
+  number | { status: number; headers?: OutgoingHttpHeaders; body?: string } | 'hang' | 'disconnect';
 
 export class SinkEndpoint {
   readonly requests: SinkRequest[] = [];

@@ -247,7 +247,7 @@ export async function readAll(
   upTo = log.flushedOffset,
 ): Promise<ReadRecord[]> {
   const records: ReadRecord[] = [];
-  for (let offset = fromOffset; offset < upTo; ) {
+  for (let offset = fromOffset; offset < upTo;) {
     const range = await log.read(offset, maxBytes, upTo);
     if (range.end === range.start) throw new Error(`empty read at offset ${offset}, below ${upTo}`);
     records.push(...recordsOf(range, offset));

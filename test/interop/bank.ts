@@ -169,7 +169,7 @@ async function countAborted(
   const raw = await RawKafka.connect(hub.kafkaPort);
   let records = 0;
   for (let partition = 0; partition < PARTITIONS; partition++)
-    for (let next = 0, end = 1; next < end; ) {
+    for (let next = 0, end = 1; next < end;) {
       const response = await raw.fetch(topic, partition, next);
       records += response.records.length;
       end = response.highWatermark;

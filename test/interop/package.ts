@@ -143,8 +143,7 @@ function checkPackedFiles(paths: readonly string[]): void {
 /** Starts from a configuration file, produces over Kafka, receives over MQTT and reads the offset over HTTP. */
 async function checkCommand(workingDirectory: string): Promise<void> {
   const command = join(workingDirectory, 'node_modules/.bin/polylog');
-  const polylog = async (...args: string[]) =>
-    `${await run(command, args, { workingDirectory })}`;
+  const polylog = async (...args: string[]) => `${await run(command, args, { workingDirectory })}`;
   // Without a file of its own, the command must find the default configuration inside the package.
   await polylog('check', ...FREE_PORTS);
   const ports = { kafka: await freePort(), mqtt: await freePort(), http: await freePort() };
@@ -198,5 +197,8 @@ async function checkLibrary(workingDirectory: string): Promise<void> {
   writeFileSync(join(workingDirectory, 'application.ts'), APPLICATION);
   const flags = ['--strict', '--module', 'nodenext', '--target', 'es2023', '--types', 'node'];
   await run(join(repository, 'node_modules/.bin/tsc'), [...flags, 'application.ts'], { workingDirectory });
-  equal(`${await run(process.execPath, ['application.js'], { workingDirectory })}`, 'plant/1\nb\n2 function\ntrue\n');
+  equal(
+    `${await run(process.execPath, ['application.js'], { workingDirectory })}`,
+    'plant/1\nb\n2 function\ntrue\n',
+  );
 }

@@ -49,7 +49,7 @@ const idempotent: InteropCase = {
 
 async function checkNumbers(raw: RawKafka, topic: string, partition: number): Promise<void> {
   let next = 0;
-  for (let end = 1; next < end; ) {
+  for (let end = 1; next < end;) {
     const { error, highWatermark, records } = await raw.fetch(topic, partition, next);
     equal(error, 0);
     ok(records.length > 0, `nothing at offset ${next} of ${highWatermark}`);

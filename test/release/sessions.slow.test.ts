@@ -41,7 +41,7 @@ test.each([
   const device = await hub.resume(session.clientId);
   const received: Record<string, string[]> = {};
   let resentCount = 0;
-  for (let ended = 0; ended < COMMAND_TOPICS.length; ) {
+  for (let ended = 0; ended < COMMAND_TOPICS.length;) {
     const { topic, payload, messageId, dup } = await message(device);
     device.send({ cmd: 'puback', messageId });
     received[topic] = [...(received[topic] ?? []), `${payload}`];

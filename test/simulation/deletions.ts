@@ -62,7 +62,7 @@ export function contentOf(bytes: Buffer): Buffer {
 function intactBatches(bytes: Buffer): Buffer[] {
   const view = viewOf(bytes);
   const batches: Buffer[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const isIntact = verifyBatch(bytes, view, at, bytes.length) === 'good';
     const length = isIntact ? batchByteLengthAt(view, at) : 1;
     if (isIntact) batches.push(bytes.subarray(at, at + length));

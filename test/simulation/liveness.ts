@@ -100,7 +100,7 @@ export async function endure(world: World, kind: string, holdMs: number, onRound
   const partitions = await createProbeTopic(world);
   const struck = random.pick(nodes);
   const repeatFor = async (durationMs: number, round: () => Promise<unknown>): Promise<void> => {
-    for (const endMs = clock.monotonic() + durationMs; clock.monotonic() < endMs; ) {
+    for (const endMs = clock.monotonic() + durationMs; clock.monotonic() < endMs;) {
       onRound();
       void round().catch(world.scheduler.fail);
       await clock.sleep(Math.min(PROBE_INTERVAL_MS, endMs - clock.monotonic()));

@@ -8,7 +8,7 @@ export async function scanReplica(
   onBatch: (cursor: BatchCursor) => void,
 ): Promise<void> {
   const cursor = new BatchCursor();
-  for (let offset = Math.max(fromOffset, replica.logStartOffset); offset < replica.highWatermark; ) {
+  for (let offset = Math.max(fromOffset, replica.logStartOffset); offset < replica.highWatermark;) {
     const range = await replica.read({ offset, maxBytes: 16_384, upTo: 'highWatermark' });
     if (range.refused !== undefined || range.nextOffset <= offset) return;
     cursor.reset(range);

@@ -176,7 +176,7 @@ export class World {
 
   /** Polls a condition, and fails after a minute of virtual time. */
   async until(description: string | (() => string), condition: () => boolean): Promise<void> {
-    for (let waitedMs = 0; !condition(); ) {
+    for (let waitedMs = 0; !condition();) {
       if (waitedMs > WAIT_MAX_MS)
         throw new Error(
           `timed out waiting until ${typeof description === 'string' ? description : description()}`,

@@ -100,7 +100,7 @@ async function openAll(
 async function linesOf(log: PartitionLog): Promise<string[]> {
   const lines: string[] = [];
   const cursor = new BatchCursor();
-  for (let offset = log.logStartOffset; offset < log.logEndOffset; ) {
+  for (let offset = log.logStartOffset; offset < log.logEndOffset;) {
     const range = await log.read(offset, 1, log.logEndOffset);
     cursor.reset(range);
     while (cursor.nextBatch()) {

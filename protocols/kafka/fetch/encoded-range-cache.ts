@@ -237,7 +237,7 @@ export class EncodedRangeCache {
   ): Prefetch | undefined {
     const cache = this.#partitions.get(partition)?.[upTo];
     if (cache === undefined || cache.prefetches.size === 0) return undefined;
-    for (let bytes = 0, nextOffset = offset; bytes <= bytesMax; ) {
+    for (let bytes = 0, nextOffset = offset; bytes <= bytesMax;) {
       const range = cache.entries.get(nextOffset)?.range;
       if (range === undefined) return cache.prefetches.get(nextOffset);
       bytes += range.bytes.length;

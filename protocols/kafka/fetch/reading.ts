@@ -85,7 +85,7 @@ export async function readItems(fetch: FetchReadContext): Promise<number> {
     releaseItem(item);
     if (!needsReading(item, fetch.upTo)) continue;
     const bytesLeft = Math.min(fetch.bytesMax - bytes, fetch.heldBytesMax - fetch.heldBytes);
-    for (let pending = pendingPrefetch(fetch, item, bytesLeft); pending !== undefined; ) {
+    for (let pending = pendingPrefetch(fetch, item, bytesLeft); pending !== undefined;) {
       await pending;
       pending = pendingPrefetch(fetch, item, bytesLeft);
     }

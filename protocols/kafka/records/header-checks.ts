@@ -14,7 +14,7 @@ export function checkBatchHeaders(
   batch: RecordBatch,
   section: Buffer,
 ): void {
-  for (const reader = resetRecordReader(batch, section); reader.next(); ) {
+  for (const reader = resetRecordReader(batch, section); reader.next();) {
     const headers = readRoutingHeaders(reader, section, checkedName);
     if (headers === undefined) continue;
     const key = reader.keyEnd < 0 ? null : section.subarray(reader.keyStart, reader.keyEnd);

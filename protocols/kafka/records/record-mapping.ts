@@ -268,7 +268,7 @@ function writePlainRecords(
   end: number,
 ): number {
   plainRecords.baseTimestampMs = baseTimestampMs;
-  for (let total = start; ; ) {
+  for (let total = start; ;) {
     const count = reader.nextPlainRecords(plainRecords, total, requiresKey);
     if (count > 0) writer.plainRecords(plainRecords, count, sourceBase);
     total += count;

@@ -48,7 +48,7 @@ export function indexRedirects(
   const checksKeys = !isRepeated && mapping.unmatchedKeys.watches(topic);
   if (!checksKeys && !(hasControlHeaders && mayHaveTopicHeader(section))) return byKey;
   const writes = new Set([byKey]);
-  for (const reader = resetRecordReader(batch, section); reader.next(); ) {
+  for (const reader = resetRecordReader(batch, section); reader.next();) {
     const headers = readRoutingHeaders(reader, section);
     if (headers !== undefined) writes.add(mapping.indexHeaders(topic, at, headers));
     if (!checksKeys) continue;

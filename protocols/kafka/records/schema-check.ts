@@ -107,7 +107,7 @@ export class SchemaCheck {
   get headers(): ValueHeader[] {
     const reader = this.#reader;
     const headers: ValueHeader[] = [];
-    for (reader.rewindHeaders(); reader.nextHeader(); ) headers.push(currentHeader(reader, this.#section));
+    for (reader.rewindHeaders(); reader.nextHeader();) headers.push(currentHeader(reader, this.#section));
     return headers;
   }
 

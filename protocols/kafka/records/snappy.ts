@@ -67,7 +67,7 @@ function hasXerialHeader(section: Buffer): boolean {
 
 function xerialBlocks(section: Buffer): Block[] {
   const blocks: Block[] = [];
-  for (let position = XERIAL_HEADER_BYTES; position < section.length; ) {
+  for (let position = XERIAL_HEADER_BYTES; position < section.length;) {
     if (section.length - position < 4) throw invalidRecord('Truncated snappy chunk length');
     const start = position + 4;
     const byteLength = section.readUInt32BE(position);

@@ -73,7 +73,7 @@ function scanFrame(section: Buffer, start: number): { readonly outputBytes: numb
   const blockBytesMax = Math.min(windowBytes, BLOCK_BYTES_MAX);
 
   let outputBytes = 0;
-  for (let isLastBlock = false; !isLastBlock; ) {
+  for (let isLastBlock = false; !isLastBlock;) {
     if (section.length - position < 3) throw invalidRecord('Missing last block in zstd frame');
     const header = section.readUIntLE(position, 3);
     const size = header >>> 3;

@@ -5,12 +5,7 @@ import assert from 'node:assert/strict';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 
 export type TransactionState =
-  | 'empty'
-  | 'ongoing'
-  | 'prepare-commit'
-  | 'prepare-abort'
-  | 'complete-commit'
-  | 'complete-abort';
+  'empty' | 'ongoing' | 'prepare-commit' | 'prepare-abort' | 'complete-commit' | 'complete-abort';
 
 /** Valid previous states; undefined is a new id. KIP-890 clients may abort without an open transaction. */
 export const VALID_PREVIOUS_STATES: Readonly<

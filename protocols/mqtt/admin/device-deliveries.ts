@@ -227,7 +227,7 @@ async function startOfNewest(query: TopicQuery, log: Partition, cursor: number):
     Math.min(cursor, offsetBefore(log, log.highWatermark, LOOKBACK_OFFSETS)),
   );
   let count = 0;
-  for (let to = log.highWatermark; to > first; ) {
+  for (let to = log.highWatermark; to > first;) {
     const window = await query.findLast(log, first, to);
     // The candidates of an inexact window may all be for other devices.
     const weight = window.isExact ? 1 : MATCHES_MAX / LOOKBACK_OFFSETS;

@@ -30,7 +30,7 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
 
   async function* matchingTopics(filter: string): AsyncGenerator<string> {
     const walk = retained.walk(filter);
-    for (let yieldAtStep = STEPS_PER_CHECK; !walk.ended; ) {
+    for (let yieldAtStep = STEPS_PER_CHECK; !walk.ended;) {
       const topic = walk.next(yieldAtStep - walk.steps);
       if (topic !== undefined) yield retained.nameOf(topic);
       if (walk.steps < yieldAtStep) continue;

@@ -90,7 +90,7 @@ export function textsOf({ id, value }: Property): string[] {
 
 function splitProperties(bytes: Buffer): Property[] {
   const properties: Property[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const id = bytes[at++]!;
     const end = valueEnd(bytes, id, at);
     if (end > bytes.length) throw malformed('PUBLISH is truncated in Properties');

@@ -32,7 +32,7 @@ export class PacketSplitter {
   *split(chunk: Buffer): Generator<RawPacket> {
     const input = this.#input;
     const bounds = { bodyStart: 0, bodyEnd: 0 };
-    for (input.push(chunk); ; ) {
+    for (input.push(chunk); ;) {
       const skippedBytes = Math.min(this.#bytesToSkip, input.length);
       this.#bytesToSkip -= skippedBytes;
       input.start += skippedBytes;

@@ -29,7 +29,7 @@ export function readBatch<Message>(batch: Batch<Message>, handler: BatchHandler<
   const entries = Buffer.from(batch.entries);
   let chunkIndex = 0;
   let messageIndex = 0;
-  for (let at = 0; at < entries.length; ) {
+  for (let at = 0; at < entries.length;) {
     const id = entries.readInt32LE(at);
     const length = entries.readInt32LE(at + 4);
     at += HEADER_BYTES;

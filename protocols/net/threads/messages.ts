@@ -84,9 +84,7 @@ export type ServerEvent = { readonly server: number } & (
 
 export type Command = SocketCommand | ServerCommand;
 export type IoEvent =
-  | SocketEvent
-  | ServerEvent
-  | { readonly type: 'internal-missing'; readonly field: NodeInternal };
+  SocketEvent | ServerEvent | { readonly type: 'internal-missing'; readonly field: NodeInternal };
 
 /** An Error loses its `code` between threads. */
 export function errorText({ message, code }: NodeJS.ErrnoException): ErrorText {

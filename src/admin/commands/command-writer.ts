@@ -144,7 +144,7 @@ export class CommandWriter {
     const { clock } = this.#target.hub;
     const name = `${partition.topic}:${partition.partition}`;
     await partition.reopening;
-    for (const end = partition.logEndOffset; ; ) {
+    for (const end = partition.logEndOffset; ;) {
       if (!partition.isLeader) throw notReady(`partition ${name} has no available leader`);
       if (partition.highWatermark >= end) return;
       const remainingMs = deadlineMs - clock.monotonic();

@@ -56,7 +56,7 @@ async function findRecorded(
   async function search(log: Partition, candidates: readonly string[]): Promise<boolean> {
     await requireCurrent(hub, [log]);
     const end = log.highWatermark;
-    for (let offset = log.logStartOffset; offset < end; ) {
+    for (let offset = log.logStartOffset; offset < end;) {
       const wanted = filters.of(candidates.filter((name) => remaining.has(name)));
       if (wanted.length === 0) break;
       scanner.allow(STEP_BYTES);

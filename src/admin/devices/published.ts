@@ -93,7 +93,7 @@ function newestFirst(messages: ReadonlyMap<string, Message>): [string, Message][
 
 /** Reads the attribute, because any producer can write a header of that name. */
 function isPublishedBy(cursor: RecordCursor, clientId: Buffer): boolean {
-  for (cursor.rewindAttributes(); cursor.nextAttribute(); )
+  for (cursor.rewindAttributes(); cursor.nextAttribute();)
     if (CLIENT_ID_ATTRIBUTE.compare(cursor.bytes, cursor.nameStart, cursor.nameEnd) === 0)
       return clientId.compare(cursor.bytes, cursor.itemStart, cursor.itemEnd) === 0;
   return false;

@@ -56,7 +56,7 @@ function endOfValue(text: string, start: number): number {
     return start + scalar.exec(text)![0].length; // the pattern also matches an empty string
   }
   let depth = 0;
-  for (let index = start; ; ) {
+  for (let index = start; ;) {
     const character = text[index];
     if (character === '"') {
       index = endOfString(text, index);

@@ -102,7 +102,7 @@ export class PrometheusCall {
       return undefined;
     const query = { filter: selector.filters[0]!, principal, limit: INDEX_PAGE_TOPICS };
     const topics: string[] = [];
-    for (let after: string | undefined; !this.#request.isAbandoned; ) {
+    for (let after: string | undefined; !this.#request.isAbandoned;) {
       const page = await lastValues.find({ ...query, after });
       for (const { topic } of page) {
         await this.#request.waitForTurn();

@@ -81,7 +81,7 @@ async function* readInOrder(
   { fromMs, toMs, count }: CountedRange,
 ): AsyncGenerator<Series> {
   let widthMs = Math.ceil(((toMs - fromMs) * (scans.pointsLeft + 1)) / (2 * count));
-  for (let startMs = fromMs; startMs < toMs && !scans.isAbandoned; ) {
+  for (let startMs = fromMs; startMs < toMs && !scans.isAbandoned;) {
     const range = { fromMs: startMs, toMs: Math.min(toMs, startMs + widthMs) };
     const result = await scans.run(filter, { range, grid: EVERY_READING });
     if (result.partial?.reason === 'points' && widthMs > 1) {

@@ -198,7 +198,7 @@ class PartitionAppender {
   append(records: readonly SizedRecord[]): Promise<void>[] {
     const acknowledgements: Promise<void>[] = [];
     const { bytesMax } = this.#accepted.rules;
-    for (let start = 0; start < records.length; ) {
+    for (let start = 0; start < records.length;) {
       let byteLength = BATCH_OVERHEAD_BYTES;
       let end = start;
       while (end < records.length && (end === start || byteLength + records[end]!.byteLength <= bytesMax))

@@ -117,7 +117,7 @@ export class RecordSource {
     const isReload = this.state === 'record';
     this.state = 'searching';
     if (this.#pendingMatch !== undefined && (await this.#awaitMatches())) return;
-    for (let emptyWindows = 0; this.#skipSegments() < this.end; ) {
+    for (let emptyWindows = 0; this.#skipSegments() < this.end;) {
       // Cached reads resolve without I/O and would starve the event loop.
       if (!mayRun('queries')) await nextSlice('queries');
       // Re-reading an evicted record does not count against the budget.

@@ -22,7 +22,7 @@ export async function encodeBlock(runId: number, position: number, content: Buff
 
 /** @throws BackupError */
 export function* splitBlocks(section: Buffer): Generator<Block> {
-  for (let at = 0; at < section.length; ) {
+  for (let at = 0; at < section.length;) {
     const hasHeader = at + HEADER_BYTES <= section.length;
     const end = at + HEADER_BYTES + (hasHeader ? section.readUInt32BE(at + 12) : 0);
     if (end > section.length) throw new BackupError('damaged', 'a block is incomplete');

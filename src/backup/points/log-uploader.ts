@@ -169,7 +169,7 @@ export class LogUploader {
     const lastRun = this.#catalog.runs.get(this.#runIds.get(id)?.at(-1) ?? -1);
     const hasRuns = lastRun !== undefined;
     const slices: LogSlice[] = [];
-    for (let offset = stored.endOffset, bytes = 0; offset < log.endOffset && bytes < BLOCK_BYTES; ) {
+    for (let offset = stored.endOffset, bytes = 0; offset < log.endOffset && bytes < BLOCK_BYTES;) {
       this.#signal.throwIfAborted();
       let slice = await log.read(offset, this.#signal);
       if (slice.offset > offset) {

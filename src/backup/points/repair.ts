@@ -49,7 +49,7 @@ async function copyRun(
 ): Promise<Run | undefined> {
   if (run.endOffset > log.endOffset || run.endOffset <= log.startOffset) return undefined;
   const copy = { ...run, byteSize: 0, storedBytes: 0 };
-  for (let offset = Math.max(run.baseOffset, log.startOffset); offset < run.endOffset; ) {
+  for (let offset = Math.max(run.baseOffset, log.startOffset); offset < run.endOffset;) {
     signal.throwIfAborted();
     const slice = await log.read(offset, signal);
     const batches = [...intactBatches(slice.bytes)].filter(({ endOffset }) => endOffset <= run.endOffset);

@@ -128,7 +128,7 @@ export class Repository {
     cache = new Map<string, CatalogChanges>(),
   ): Promise<Catalog> {
     const links = new Map<Section, CatalogChanges>();
-    for (let section: Section | undefined = newest; section !== undefined; ) {
+    for (let section: Section | undefined = newest; section !== undefined;) {
       const changes: CatalogChanges =
         cache.get(section.sha256) ?? (await this.#readChanges(generation, section));
       links.set(section, changes);

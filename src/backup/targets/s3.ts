@@ -76,7 +76,7 @@ export class S3Target implements BackupTarget {
     checkKey(`${prefix}x`);
     const start = after && `&start-after=${encodeURIComponent(this.#prefix + after)}`;
     const query = `?list-type=2&prefix=${encodeURIComponent(this.#prefix + prefix)}`;
-    for (let path = query + start; ; ) {
+    for (let path = query + start; ;) {
       const response = await this.#client.send({ method: 'GET', path }, signal);
       if (response.status !== 200) throw this.#errorOf(response, 'listing objects');
       const page = parseListing(response.body);

@@ -103,7 +103,7 @@ class SourceRegistry {
   /** A registry may end the list at a limit, and may ignore `offset`. */
   async #subjects(): Promise<Set<string>> {
     const subjects = new Set(await this.#list<string>('/subjects?deleted=true'));
-    for (let known = 0; known < subjects.size; ) {
+    for (let known = 0; known < subjects.size;) {
       known = subjects.size;
       for (const subject of await this.#list<string>(`/subjects?deleted=true&offset=${known}`))
         subjects.add(subject);

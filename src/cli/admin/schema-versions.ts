@@ -25,7 +25,7 @@ export function subjectPath(subject: string, root = '/subjects'): string {
 
 export async function allVersions(registry: AdminClient, query: string): Promise<SchemaVersion[]> {
   const versions: SchemaVersion[] = [];
-  for (let limit = PAGE_SIZE; ; ) {
+  for (let limit = PAGE_SIZE; ;) {
     const page = await registry
       .request<SchemaVersion[]>('GET', `/schemas?${query}&offset=${versions.length}&limit=${limit}`)
       .catch(limit > 1 ? ignoring(TOO_LARGE) : undefined);

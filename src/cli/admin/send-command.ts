@@ -69,7 +69,7 @@ export async function sendCommand(
   let status: CommandStatus | undefined;
   // The hub recognizes a retry for ten minutes.
   const retryUntilMs = Math.min(deadlineMs, performance.now() + 60_000);
-  for (let mayBeStored = false; status === undefined; ) {
+  for (let mayBeStored = false; status === undefined;) {
     try {
       status = await admin.request<CommandStatus>('POST', PATH, { body });
     } catch (error) {

@@ -155,7 +155,7 @@ export function encodeValueBatch(values: readonly Buffer[], timestampMs: number)
 function readBatches(bytes: Buffer, onValue: (value: Uint8Array) => void): number | undefined {
   const records = new RecordReader();
   let nextOffset: number | undefined;
-  for (let start = 0; start + BATCH_HEADER_BYTES <= bytes.length; ) {
+  for (let start = 0; start + BATCH_HEADER_BYTES <= bytes.length;) {
     if (start + LEADER_EPOCH_AT + bytes.readInt32BE(start + BATCH_LENGTH_AT) > bytes.length) break;
     const batch = readRecordBatch(bytes, start, bytes.length);
     records.reset(bytes, start + BATCH_HEADER_BYTES, batch.end, batch.recordCount);

@@ -60,7 +60,7 @@ async function* piecesFrom(cut: ClusterCut, nodeId: number): AsyncGenerator<File
 }
 
 async function* take(pieces: AsyncIterator<FilePiece>, byteSize: number): AsyncGenerator<Buffer> {
-  for (let remaining = byteSize; remaining > 0; ) {
+  for (let remaining = byteSize; remaining > 0;) {
     const chunk: Buffer = (await pieces.next()).value;
     remaining -= chunk.length;
     yield chunk;

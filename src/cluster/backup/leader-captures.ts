@@ -190,7 +190,7 @@ class LeaderCapture {
   async read(): Promise<ReplyOf<'read'>> {
     this.#pieces ??= piecesOf(this.#snapshot!.files());
     const pieces: FilePiece[] = [];
-    for (let bytes = 0; bytes < READ_BYTES; ) {
+    for (let bytes = 0; bytes < READ_BYTES;) {
       const { done, value } = await this.#pieces.next();
       if (done) break;
       pieces.push(value);

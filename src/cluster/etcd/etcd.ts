@@ -15,12 +15,7 @@ export const NO_REVISION = -1;
  * - `no-space`: the database has reached its quota. The write that first exceeds it may have applied.
  */
 export type EtcdErrorCode =
-  | 'unavailable'
-  | 'denied'
-  | 'invalid'
-  | 'compacted'
-  | 'lease-not-found'
-  | 'no-space';
+  'unavailable' | 'denied' | 'invalid' | 'compacted' | 'lease-not-found' | 'no-space';
 
 export class EtcdError extends Error {
   override readonly name = 'EtcdError';

@@ -61,8 +61,7 @@ export interface GroupPart {
 }
 
 export type AppendReply =
-  | (Published & { readonly baseOffset: number; readonly isrRevision?: number })
-  | AppendRejected;
+  (Published & { readonly baseOffset: number; readonly isrRevision?: number }) | AppendRejected;
 
 export interface CommitTailRequest extends Numbered {
   /** The last change to the metadata that the sender has seen. */

@@ -39,7 +39,7 @@ export class OffsetSource {
   }
 
   async #watch(): Promise<void> {
-    for (let failures = 0; !this.#isClosed; ) {
+    for (let failures = 0; !this.#isClosed;) {
       if (await this.#request('watch')) failures = 0;
       else if (!this.#isClosed) await delay(this.#context.clock, retryDelayMs(failures++));
     }

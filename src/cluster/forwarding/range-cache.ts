@@ -87,7 +87,7 @@ export class RangeCache {
 function slice(range: RecordRange, { offset, maxBytes }: ReadOptions): RecordRange | undefined {
   const cursor = new BatchCursor();
   let start: number | undefined;
-  for (cursor.reset(range); cursor.nextBatch(); ) {
+  for (cursor.reset(range); cursor.nextBatch();) {
     if (cursor.batchLastOffset < offset) continue;
     if (start !== undefined && cursor.batchStart + cursor.batchByteLength - start > maxBytes)
       return { ...range, start, end: cursor.batchStart, nextOffset: cursor.batchBaseOffset };

@@ -57,8 +57,7 @@ export async function change(
 }
 
 export type PartitionDecision<Result> =
-  | { readonly record: PartitionRecord; readonly result: Result }
-  | OperationRefusal;
+  { readonly record: PartitionRecord; readonly result: Result } | OperationRefusal;
 
 /** Rewrites partition records in batches, provided that no live node has registered again since the decision. */
 export async function changePartitions<Request extends PartitionName, Result>(

@@ -164,5 +164,5 @@ function improveUntilStable(
   placements: readonly Placement[],
   improve: (placement: Placement) => boolean,
 ): void {
-  for (let isStable = false; !isStable; ) isStable = !placements.map(improve).includes(true);
+  for (let isStable = false; !isStable;) isStable = !placements.map(improve).includes(true);
 }

@@ -17,13 +17,7 @@ import type { Reset } from './messages.ts';
  * - `unverified`: only another replica can show a loss, because the disk may be an old snapshot or a cut tail damage.
  */
 export type DataLoss =
-  | 'new-disk'
-  | 'missing'
-  | 'short'
-  | 'corrupt'
-  | 'unflushed'
-  | 'not-created'
-  | 'unverified';
+  'new-disk' | 'missing' | 'short' | 'corrupt' | 'unflushed' | 'not-created' | 'unverified';
 
 export type ReplicaName = Omit<PartitionOptions, 'leaderEpoch' | 'config'>;
 

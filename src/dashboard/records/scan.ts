@@ -125,7 +125,7 @@ async function* scanRange(
   let records: LogRecord[] = [];
   let scannedOffsets = 0;
   let warning: string | undefined;
-  for (let cursor = extra['cursor']; ; ) {
+  for (let cursor = extra['cursor']; ;) {
     const limit = keep === 'first' ? count - records.length : undefined;
     const end = await readStep(query, { ...extra, cursor, limit }, signal, (chunk) => {
       for (const record of chunk) {

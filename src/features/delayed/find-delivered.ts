@@ -42,7 +42,7 @@ export async function findDelivered(
 function readId(cursor: RecordCursor): string | undefined {
   let id: string | undefined;
   while (cursor.nextHeader()) id = valueIfNamed(cursor, HEADER) ?? id;
-  for (cursor.rewindAttributes(); cursor.nextAttribute(); ) id = valueIfNamed(cursor, ATTRIBUTE) ?? id;
+  for (cursor.rewindAttributes(); cursor.nextAttribute();) id = valueIfNamed(cursor, ATTRIBUTE) ?? id;
   return id;
 }
 

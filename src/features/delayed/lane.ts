@@ -167,7 +167,7 @@ export class Lane implements Participant {
     if (services.hub.cluster.leaderOf(partition.topic, partition.partition) < 0)
       throw new Error('the partition has no leader');
     let outcome: Outcome | undefined;
-    for (let entries = this.#take(); entries.length > 0; ) {
+    for (let entries = this.#take(); entries.length > 0;) {
       outcome = await this.#runRound(partition, entries, outcome);
       this.error = undefined;
       const continues = this.#nextOrder !== undefined || (hasPermit && !lanePermits.hasWaiters);

@@ -133,7 +133,7 @@ function encodeParts(parts: readonly (Buffer | null)[]): Buffer {
 function decodeParts(bytes: Buffer): (Buffer | null)[] {
   if (bytes[0] !== VERSION) throw new Error(`Delayed message has unknown version ${bytes[0]}`);
   const parts: (Buffer | null)[] = [];
-  for (let at = 1; at < bytes.length; ) {
+  for (let at = 1; at < bytes.length;) {
     const length = bytes.readInt32BE(at);
     parts.push(length < 0 ? null : bytes.subarray(at + 4, at + 4 + length));
     at += 4 + Math.max(0, length);

@@ -258,7 +258,7 @@ export class Scheduler {
   ): Promise<DelayResolution[]> {
     const results = [...resolutions];
     const creations = resolutions.map(async (first, index) => {
-      for (let resolution = first; resolution instanceof Promise && this.#isActive; ) {
+      for (let resolution = first; resolution instanceof Promise && this.#isActive;) {
         resolution = (await resolution) ?? this.term.resolve(messages[index]!);
         results[index] = resolution;
       }

@@ -11,7 +11,7 @@ export function spread(recordCount: number, takers: readonly Taker[]): number[] 
   const shares = takers.map(() => 0);
   const loadOf = (at: number): number => takers[at]!.load + shares[at]!;
   let open = [...takers.keys()];
-  for (let left = recordCount; left > 0; ) {
+  for (let left = recordCount; left > 0;) {
     open = open.filter((at) => shares[at]! < takers[at]!.room);
     if (open.length === 0) break;
     const lowest = Math.min(...open.map(loadOf));

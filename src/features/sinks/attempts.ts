@@ -37,7 +37,7 @@ export class Attempts {
   /** Runs the attempt in its turn, unless the sink stops first. */
   async run(attempt: () => Promise<void>, topic = ''): Promise<void> {
     // The topic can start or stop failing while the attempt is queued, which moves it to the other queue.
-    for (let hasRun = false; !hasRun; ) {
+    for (let hasRun = false; !hasRun;) {
       const places = this.#failingTopics.get(topic);
       const runIf = async (isFailing: boolean, work: () => Promise<void>): Promise<boolean> => {
         if (this.#failingTopics.has(topic) !== isFailing) return false;

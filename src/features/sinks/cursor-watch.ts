@@ -39,7 +39,7 @@ export async function watchCursors(
     for (const { copier, offset } of expected)
       if ((stored.get(partitionId(copier.partition)) ?? -1) < offset) copier.reopen();
   };
-  for (let failures = 0; !stopping.isCancelled; ) {
+  for (let failures = 0; !stopping.isCancelled;) {
     if (failures === 0 && !isDue) await stopping.wait(INTERVAL_MS, subscribe);
     try {
       await attempts.run(compare, QUEUE);

@@ -203,7 +203,7 @@ export class PartitionCopier {
     });
     this.#followLogStart();
     while (isPaused && !this.#hasEnded) await stopping.wait(undefined, (wake) => this.#subscribe(wake));
-    for (let failures = 0; !this.#hasEnded; ) {
+    for (let failures = 0; !this.#hasEnded;) {
       try {
         await attempts.run(() => this.#takeTurn(), this.partition.topic);
         if (this.#hasEnded) break;

@@ -98,7 +98,7 @@ async function lastRecords(
 ): Promise<SinkRecord[]> {
   const endOffset = source.lastStableOffset;
   let last: SinkRecord[] = [];
-  for (let offset = offsetBefore(source, endOffset, window); offset < endOffset && hasTime(); ) {
+  for (let offset = offsetBefore(source, endOffset, window); offset < endOffset && hasTime();) {
     const batch = await (await reader.read(source, offset))?.peek(window, 16 << 20);
     if (batch === undefined) break;
     last = [...last, ...batch.records].slice(-RECORDS);

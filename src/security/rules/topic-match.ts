@@ -21,7 +21,7 @@ export function matchesTopic(
   // [MQTT-4.7.2-1]
   if ((first === PLUS || first === HASH) && topic.startsWith('$')) return false;
   let topicAt = 0;
-  for (let at = 0; at < name.length; ) {
+  for (let at = 0; at < name.length;) {
     const code = name.charCodeAt(at);
     if (code === HASH) return true;
     const placeholder = code === BRACE ? placeholderAt(name, at) : undefined;

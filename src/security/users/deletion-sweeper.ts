@@ -121,7 +121,7 @@ export class DeletionSweeper implements Service {
       if (this.#isClosed) throw new Error('the hub is stopping');
       const range = await partition.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
       if (range.refused !== undefined) throw new Error(range.message);
-      for (cursor.reset(range); cursor.nextBatch(); ) {
+      for (cursor.reset(range); cursor.nextBatch();) {
         while (!cursor.batchIsControl && cursor.nextRecord()) {
           const { bytes, keyStart, keyEnd, valueStart, valueEnd } = cursor;
           if (keyStart < 0 || valueStart < 0) continue;

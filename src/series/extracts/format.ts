@@ -117,7 +117,7 @@ export class ExtractWriter {
     const topics = [...this.#topics.keys()].sort();
     const pages: Page[] = [];
     const sections: Buffer[] = [];
-    for (let next = 0; next < topics.length; ) {
+    for (let next = 0; next < topics.length;) {
       const page: Page = { topics: [], counts: [], storedBytes: 0 };
       const parts: TopicRecords[] = [];
       for (let pageBytes = 0; pageBytes < PAGE_BYTES && next < topics.length; next++) {

@@ -20,7 +20,7 @@ export async function searchHighestFactor(
   }
   for (let factor = FIRST_FACTOR / STEP; passed === 0 && factor >= 1; factor /= STEP)
     if (await isSustained(factor)) passed = factor;
-  for (let failed = passed * STEP; failed > passed * PRECISION; ) {
+  for (let failed = passed * STEP; failed > passed * PRECISION;) {
     const factor = Math.sqrt(passed * failed);
     if ((await isSustained(factor)) || (await isSustained(factor))) passed = factor;
     else failed = factor;

@@ -8,7 +8,7 @@ export class FrameCounter {
   /** @returns how many frames end in this chunk */
   push(chunk: Uint8Array): number {
     let ended = 0;
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       if (this.#remaining > 0) {
         const taken = Math.min(this.#remaining, chunk.length - at);
         at += taken;

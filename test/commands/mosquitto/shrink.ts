@@ -7,7 +7,7 @@ const ATTEMPTS_MAX = 150;
 export async function shrink(failing: Script, fails: (script: Script) => Promise<boolean>): Promise<Script> {
   const tried = new Set([JSON.stringify(failing)]);
   let script = failing;
-  for (let before: Script | undefined; before !== script; ) {
+  for (let before: Script | undefined; before !== script;) {
     before = script;
     // After a success, the same position has the next candidate.
     for (let position = 0; tried.size <= ATTEMPTS_MAX; position++) {

@@ -70,7 +70,7 @@ class ScenarioRun {
       [...this.connections.values()].every(({ isSettled }) => isSettled) &&
       (this.#hasTimedOut || hasExpected());
     if (!(await this.until(isComplete))) this.#hasTimedOut = true;
-    for (let quiet = 0; quiet < QUIET_ROUNDS; ) {
+    for (let quiet = 0; quiet < QUIET_ROUNDS;) {
       const before = this.#eventCount();
       // Ping the acting client first, so that its packet is processed before the others are pinged.
       if (actor !== undefined) await this.#ping([actor]);

@@ -40,7 +40,7 @@ async function runStep(step: Step, connection: RawConnection, port: number): Pro
 
 async function receive(connection: RawConnection, bytes: Buffer): Promise<Outcome> {
   let lenient = false;
-  for (let start = 0; start < bytes.length; ) {
+  for (let start = 0; start < bytes.length;) {
     const end = start + 2 + bytes.readUInt8(start + 1);
     const expected = bytes.subarray(start, end);
     const actual = await connection.next();

@@ -91,10 +91,10 @@ export async function recordsOf(hub: Hub, topic: string) {
   const cursor = hub.cursor();
   const text = (start: number, end: number) => (end < 0 ? null : cursor.bytes.toString('utf8', start, end));
   const records = [];
-  for (let offset = 0; offset < partition.highWatermark; ) {
+  for (let offset = 0; offset < partition.highWatermark;) {
     const range = await partition.read({ offset, maxBytes: 1 << 20, upTo: 'highWatermark' });
     if (range.refused !== undefined) throw new Error(range.message);
-    for (cursor.reset(range); cursor.nextBatch(); )
+    for (cursor.reset(range); cursor.nextBatch();)
       while (cursor.nextRecord()) {
         const { keyStart, keyEnd, valueStart, valueEnd, headerCount, timestampMs } = cursor;
         records.push({
@@ -185,7 +185,7 @@ export async function startWritesHub(toml = '', directory?: string) {
       await hub.queues.ask('reset', queue, { offsets: [{ ...id, offset: 0 }], owner: undefined }),
     ).toEqual({});
     const worker = await hub.queues.worker(queue, 'member');
-    for (let rejected = 0; rejected < count; ) {
+    for (let rejected = 0; rejected < count;) {
       const acquired = await worker.acquire({
         partitions: [id],
         recordsMax: count - rejected,

@@ -97,7 +97,7 @@ test('any accepted templates give each topic one device, one direction and its K
   };
   const some = (hasName = true) => Array.from({ length: 1 + random.below(2) }, () => template(hasName));
   const topics = topicsUpTo(4, NAMES);
-  for (let accepted = 0; accepted < 50; ) {
+  for (let accepted = 0; accepted < 50;) {
     const templates = { readings: some(), status: some(), commands: some(), broadcasts: some(false) };
     if (templateProblems(templates, ['receipts']).length > 0) continue;
     accepted++;

@@ -69,7 +69,7 @@ function follow(nodeId: number, topic: string, fromOffset = 0): string[] {
   hubOf(nodeId).follow(handleOn(nodeId, topic), {
     fromOffset,
     onRange(range) {
-      for (cursor.reset(range); cursor.nextBatch(); )
+      for (cursor.reset(range); cursor.nextBatch();)
         while (cursor.nextRecord())
           values.push(cursor.bytes.toString('utf8', cursor.valueStart, cursor.valueEnd));
     },

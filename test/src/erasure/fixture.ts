@@ -138,16 +138,16 @@ export async function recordsOf({ broker: { hub } }: Node, topics = TOPICS): Pro
   const cursor = hub.cursor();
   for (const partition of topics.flatMap((name) => hub.topics.get(name)?.partitions ?? [])) {
     for await (const range of readRanges(partition, partition.logStartOffset, partition.lastStableOffset)) {
-      for (cursor.reset({ ...range, committedOnly: false }); cursor.nextBatch(); ) {
+      for (cursor.reset({ ...range, committedOnly: false }); cursor.nextBatch();) {
         while (cursor.nextRecord()) {
           const text = (start: number, end: number) =>
             end < 0 ? null : cursor.bytes.toString('latin1', start, end);
           const field = () =>
             `${text(cursor.nameStart, cursor.nameEnd)}=${text(cursor.itemStart, cursor.itemEnd)}`;
           const fields = [cursor.arrivalStamp, cursor.timestampMs, text(cursor.keyStart, cursor.keyEnd)];
-          for (cursor.rewindHeaders(); cursor.nextHeader(); ) fields.push(field());
+          for (cursor.rewindHeaders(); cursor.nextHeader();) fields.push(field());
           // A stamp is stored only with the first record that it applies to.
-          for (cursor.rewindAttributes(); cursor.nextAttribute(); )
+          for (cursor.rewindAttributes(); cursor.nextAttribute();)
             if (!field().startsWith('_at=')) fields.push(field());
           const position = `${partition.topic}-${partition.partition}@${cursor.offset}`;
           records.push(`${position} ${fields.join(' ')} ${text(cursor.valueStart, cursor.valueEnd)}`);

@@ -68,9 +68,9 @@ const CONFIGS = [
 async function storedOffsets(hub, handle) {
   const offsets = new Set();
   const cursor = hub.cursor();
-  for (let offset = handle.logStartOffset; offset < handle.lastStableOffset; ) {
+  for (let offset = handle.logStartOffset; offset < handle.lastStableOffset;) {
     const range = await handle.read({ offset, maxBytes: 1 << 20, upTo: 'lastStable' });
-    for (cursor.reset(range); cursor.nextBatch(); )
+    for (cursor.reset(range); cursor.nextBatch();)
       while (cursor.nextRecord()) if (cursor.offset >= handle.logStartOffset) offsets.add(cursor.offset);
     offset = range.nextOffset;
     range.release?.();

@@ -95,7 +95,7 @@ export function matches(messages: readonly Message[], filters: string[], search:
 export function recordsOf(hub: Hub, range: RecordRange): string[] {
   const cursor = hub.cursor();
   const records = [];
-  for (cursor.reset(range); cursor.nextBatch(); )
+  for (cursor.reset(range); cursor.nextBatch();)
     while (cursor.nextRecord())
       records.push(
         `${cursor.offset} ${cursor.arrivalStamp} ${cursor.bytes.toString('hex', cursor.keyStart, cursor.valueEnd)}`,

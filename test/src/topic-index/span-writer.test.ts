@@ -23,7 +23,7 @@ const pagesOf = (writer: SpanWriter) =>
 function entriesOf(writer: SpanWriter): Entry[] {
   const entries: Entry[] = [];
   for (const page of pagesOf(writer))
-    for (const reader = new RowReader(page.toString('latin1')); reader.at < page.length; )
+    for (const reader = new RowReader(page.toString('latin1')); reader.at < page.length;)
       entries.push([reader.field(), reader.field()]);
   return entries;
 }

@@ -115,7 +115,7 @@ async function openLog(batches = 120, segmentBytes = 1 << 24): Promise<Opened> {
 
 async function readThrough(log: PartitionLog, from: number, maxBytes: number): Promise<(string | null)[]> {
   const values: (string | null)[] = [];
-  for (let offset = from; offset < log.flushedOffset; ) {
+  for (let offset = from; offset < log.flushedOffset;) {
     const range = await log.read(offset, maxBytes, log.flushedOffset);
     values.push(...valuesOf(recordsOf(range)));
     offset = range.nextOffset;

@@ -42,7 +42,7 @@ export class AgedLog extends CompressingLog {
   async batches(): Promise<string> {
     const { log } = this;
     let text = '';
-    for (let offset = log.logStartOffset; offset < log.logEndOffset; ) {
+    for (let offset = log.logStartOffset; offset < log.logEndOffset;) {
       const range = await log.read(offset, 1 << 20, log.logEndOffset);
       text += range.bytes.toString('hex', range.start, range.end);
       offset = range.nextOffset;

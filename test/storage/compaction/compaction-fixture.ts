@@ -107,7 +107,7 @@ export class CompactedDisk {
   async batches(): Promise<string> {
     const found: string[] = [];
     const cursor = new BatchCursor();
-    for (let offset = 0; offset < this.log.flushedOffset; ) {
+    for (let offset = 0; offset < this.log.flushedOffset;) {
       const range = await this.log.read(offset, 1 << 20, this.log.flushedOffset);
       cursor.reset(range);
       while (cursor.nextBatch()) {

@@ -58,7 +58,7 @@ async function findings(disk: CompactedDisk): Promise<unknown[]> {
 
 async function committedValues({ log }: CompactedDisk): Promise<string> {
   const values: unknown[] = [];
-  for (let offset = 0; offset < log.logEndOffset; ) {
+  for (let offset = 0; offset < log.logEndOffset;) {
     const range = await log.read(offset, 1 << 20, log.logEndOffset, 'committed');
     values.push(...recordsOf({ ...range, committedOnly: true }, offset).map(({ value }) => value));
     offset = range.nextOffset;
@@ -182,7 +182,7 @@ describe('erasing records', () => {
 
   it('loses no other record in a power failure at any step, and finishes afterwards', async () => {
     let steps = 0;
-    for (let isFinished = false; !isFinished; ) {
+    for (let isFinished = false; !isFinished;) {
       const disk = await prepared();
       const [expected, end] = [withoutSecrets(await disk.records()), disk.log.logEndOffset];
       isFinished = await crashAfter(disk, ++steps, () => erase(disk));

@@ -34,7 +34,7 @@ function open(bytes: Buffer): BatchCursor {
 
 function decode(bytes: Buffer, fromOffset = 0) {
   const records = [];
-  for (const cursor = open(bytes); cursor.nextRecord(); ) {
+  for (const cursor = open(bytes); cursor.nextRecord();) {
     if (cursor.offset < fromOffset) continue;
     const pairs = cursor.attributeCount
       ? unpack(bytes.subarray(cursor.attributesStart, cursor.attributesEnd))

@@ -165,7 +165,7 @@ describe('the worked example', () => {
   it('can be walked by lengths alone, and msgpackr reads its metadata', () => {
     const unpackr = new Unpackr({ useRecords: false, int64AsType: 'number' });
     const metadata = [];
-    for (let at = 0; at < example.length; ) {
+    for (let at = 0; at < example.length;) {
       const length = example.readUInt32BE(at + frame.FRAME_METADATA_LEN_AT);
       const bytes = example.subarray(at + frame.FRAME_METADATA_AT, at + frame.FRAME_METADATA_AT + length);
       if (bytes[0] !== frame.BATCH_MARK) metadata.push(unpackr.unpack(bytes));

@@ -51,7 +51,7 @@ const ABORTED = Array.from({ length: COUNT }, (_, index) => ({
 
 async function abortedOf(log: PartitionLog) {
   const found = [];
-  for (let offset = 0; offset < log.logEndOffset; ) {
+  for (let offset = 0; offset < log.logEndOffset;) {
     const range = await log.read(offset, 1, log.logEndOffset, 'committed');
     for (const entry of range.aborted ?? []) if (entry.firstOffset >= offset) found.push(entry);
     offset = range.nextOffset;

@@ -240,7 +240,7 @@ class Program {
     const cursor = new BatchCursor();
     const read: string[] = [];
     const maxBytes = 1 + this.#randomBelow(2000);
-    for (let offset = from; offset < stable; ) {
+    for (let offset = from; offset < stable;) {
       const range = await this.#log.read(offset, maxBytes, stable, 'committed');
       this.#checkAborted(range);
       cursor.reset({ ...range, bytes: range.bytes, committedOnly: true, aborted: range.aborted });

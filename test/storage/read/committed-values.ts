@@ -7,10 +7,10 @@ export async function committedValues(log: PartitionLog): Promise<string[]> {
   const cursor = new BatchCursor();
   const aborting = new Set<number>();
   const values: string[] = [];
-  for (let offset = log.logStartOffset; offset < endOffset; ) {
+  for (let offset = log.logStartOffset; offset < endOffset;) {
     const range = await log.read(offset, 1 << 20, endOffset, 'committed');
     const aborted = [...(range.aborted ?? [])];
-    for (cursor.reset(range); cursor.nextBatch(); ) {
+    for (cursor.reset(range); cursor.nextBatch();) {
       while (aborted[0] && aborted[0].firstOffset <= cursor.batchLastOffset)
         aborting.add(aborted.shift()!.producerId);
       if (cursor.batchAborts) aborting.delete(cursor.batchProducerId);

@@ -150,7 +150,7 @@ describe('any compacted log', () => {
           const expected = model.filter(({ lastOffset }) => lastOffset >= from && lastOffset < bound);
           let next = 0;
           let readCount = 0;
-          for (let offset = from; offset < bound; ) {
+          for (let offset = from; offset < bound;) {
             const maxBytes = limits[readCount++ % limits.length]!;
             const range = await log.read(offset, maxBytes, bound);
             const got = batchesOf(range);

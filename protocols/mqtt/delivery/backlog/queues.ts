@@ -181,7 +181,7 @@ export class Queues {
   ): Promise<boolean> {
     const { mappings, readers } = this.#options;
     let isComplete = true;
-    for (let index = 0; index < positions.length; ) {
+    for (let index = 0; index < positions.length;) {
       const run = nearbyPositions(positions, index++);
       const { offset } = run[0]!;
       const partition = this.#partitionAt(run[0]!);
@@ -215,7 +215,7 @@ export class Queues {
     let count = 0;
     const search = new QueueSearch(this.#options.hub, subscriber);
     for (const cursor of cursors)
-      for (let from = firstStored(cursor); from < cursor.offlineEnd; ) {
+      for (let from = firstStored(cursor); from < cursor.offlineEnd;) {
         const window = await search.find(cursor.source, from, cursor.offlineEnd);
         count += window.count(from, window.to, 'all');
         if (window.isExact) count -= window.count(from, window.to, 'queued');
@@ -290,7 +290,7 @@ export class Queues {
     for (const cursor of cursors.map((original) => original.copy())) {
       const { source, liveStart } = cursor;
       const end = Math.min(cursor.end, source.partition.logStartOffset);
-      for (let from = cursor.offset; from < end; ) {
+      for (let from = cursor.offset; from < end;) {
         const window = await search.find(source, from, from < liveStart ? Math.min(end, liveStart) : end);
         const loss = lossIn(search, window, cursor, from, window.to);
         if (loss === 'unknown') losses.hasUnknownLoss = true;
@@ -495,7 +495,7 @@ async function countIndexed(
   to: number,
 ): Promise<PartCount> {
   const total = { count: 0, isExact: true };
-  for (let offset = from; offset < to; ) {
+  for (let offset = from; offset < to;) {
     const window = await search.find(source, offset, to);
     total.count += window.count(offset, to, 'queued');
     total.isExact &&= window.isExact;

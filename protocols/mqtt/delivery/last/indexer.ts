@@ -187,7 +187,7 @@ export class Indexer {
   /** Marks the retained messages that the partition's indexed records below `endOffset` have superseded. */
   async markSuperseded(partition: Partition, endOffset: number): Promise<void> {
     const source = this.index.sources.get(partition);
-    for (let row = 1; row !== 0 && source?.isVerified === true && !this.#isClosed; ) {
+    for (let row = 1; row !== 0 && source?.isVerified === true && !this.#isClosed;) {
       const messages: LastValue[] = [];
       row = this.index.findSuperseded(row, source, endOffset, messages);
       if (messages.length > 0) await this.#retained.markSuperseded(messages);

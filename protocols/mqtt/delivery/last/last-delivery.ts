@@ -96,7 +96,7 @@ export class LastDelivery {
     const allows = (topic: string, kafkaTopic: string) =>
       this.#hasRetained?.(topic) !== false && session.mayRead(topic, kafkaTopic);
     const predecessor = predecessorOf(this.#context.hub, session.owner);
-    for (let isLastPage = false; !isLastPage; ) {
+    for (let isLastPage = false; !isLastPage;) {
       const search = { filter, after: this.#after, limit: PAGE_VALUES, cut: opened.cut, allows, predecessor };
       const page = await lastValues.search(search, session.owner, isEnded);
       await this.#sendPage(page.filter(isDue), delivery, isEnded);

@@ -363,7 +363,7 @@ export class LastValueIndex {
 
   /** Empty if unknown. */
   #userOf(cursor: RecordCursor): string {
-    for (cursor.rewindAttributes(); cursor.nextAttribute(); )
+    for (cursor.rewindAttributes(); cursor.nextAttribute();)
       if (nameIs(CLIENT_ID_NAME, cursor.bytes, cursor.nameStart, cursor.nameEnd))
         return this.#options.userOf(cursor.bytes.toString('utf8', cursor.itemStart, cursor.itemEnd)) ?? '';
     return '';

@@ -193,7 +193,7 @@ export class LastValues implements MqttLastValues {
 
   async search(search: Search, owner: Owner, isCancelled?: () => boolean): Promise<LastValue[]> {
     const values: LastValue[] = [];
-    for (let isComplete = false; !isComplete && isCancelled?.() !== true; )
+    for (let isComplete = false; !isComplete && isCancelled?.() !== true;)
       isComplete = await this.inSlice(owner, () => this.#indexer?.index.search(search, values) ?? true);
     return values;
   }
@@ -212,7 +212,7 @@ export class LastValues implements MqttLastValues {
   ): Promise<boolean> {
     const cursor = this.#options.hub.cursor();
     let isComplete = true;
-    for (let unread = inLogOrder(values); unread.length > 0; ) {
+    for (let unread = inLogOrder(values); unread.length > 0;) {
       const range = await readFirst(unread, read);
       if (range === 'gone') {
         const value = unread.shift()!;

@@ -56,7 +56,7 @@ export class EarlyValues {
     await this.#progress.snapshot.ready;
     const values: EarlyValue[] = [];
     for (const part of session.commands?.partsOf(this.request.filter) ?? [])
-      for (const walk = retained.walk(part); !walk.ended && values.length < SORTED_MAX && !session.closed; ) {
+      for (const walk = retained.walk(part); !walk.ended && values.length < SORTED_MAX && !session.closed;) {
         const node = walk.next(NODES_PER_CHECK);
         const topic = node?.entry && retained.nameOf(node);
         const value = topic === undefined ? undefined : this.valueOf(topic);

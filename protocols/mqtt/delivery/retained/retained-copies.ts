@@ -58,7 +58,7 @@ export class RetainedCopies implements InFlightCopies {
     await retained.prepareSubscription(mappingOf(this.#options.hub).scopes.of(session.subscriptions.keys()));
     for (const filter of session.subscriptions.keys()) {
       if (isShared(filter)) continue;
-      for (const walk = retained.walk(filter); !walk.ended && wanted.size > 0 && !session.closed; ) {
+      for (const walk = retained.walk(filter); !walk.ended && wanted.size > 0 && !session.closed;) {
         const topic = walk.next(NODES_PER_CHECK);
         const key = topic?.entry && keyOfOrigin(topic.entry);
         if (key !== undefined && wanted.delete(key)) topics.set(key, topic!);

@@ -80,7 +80,7 @@ export class RetainedStandIns implements RetainedValues {
   async *withoutRecords(): AsyncGenerator<LastValue> {
     const retained = this.#retained;
     const walk = retained.walk('#', true);
-    for (let yieldAtStep = STEPS_PER_CHECK; !walk.ended; ) {
+    for (let yieldAtStep = STEPS_PER_CHECK; !walk.ended;) {
       const topic = walk.next(yieldAtStep - walk.steps);
       const message = topic && this.standInOf(retained.nameOf(topic));
       if (message !== undefined && message.offset < message.partition.logStartOffset) yield message;

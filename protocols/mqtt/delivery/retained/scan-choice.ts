@@ -34,7 +34,7 @@ export async function isScanCheaper(
   let matches = 0;
   while (!walk.ended && shouldContinue()) {
     await yieldIfDue('retained', owner);
-    for (const end = walk.steps + STEPS_PER_SLICE; walk.steps < end && !walk.ended; ) {
+    for (const end = walk.steps + STEPS_PER_SLICE; walk.steps < end && !walk.ended;) {
       if (walk.next(end - walk.steps) !== undefined) matches++;
       if (matches >= matchesMin) return true;
     }

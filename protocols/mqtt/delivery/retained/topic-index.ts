@@ -291,7 +291,7 @@ export class TopicWalk {
   #enter(parent: Node, child: Node, fromDepth: number): void {
     const { name } = child;
     let depth = fromDepth;
-    for (let start = parent.childrenStart; depth !== UNDER_HASH && start <= name.length; ) {
+    for (let start = parent.childrenStart; depth !== UNDER_HASH && start <= name.length;) {
       const level = this.#levels[depth];
       const end = levelEnd(name, start);
       if (level === '#') depth = UNDER_HASH;

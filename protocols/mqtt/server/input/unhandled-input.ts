@@ -23,7 +23,7 @@ export class UnhandledInput {
 
   /** The first call must start at a packet, and each further one must continue the previous. */
   add(bytes: Buffer, start = 0, end = bytes.length): void {
-    for (let at = start; at < end && !this.#isMalformed; ) {
+    for (let at = start; at < end && !this.#isMalformed;) {
       if (this.#firstByte === undefined) {
         this.#firstByte = bytes[at++];
         this.#shift = 0;

@@ -157,7 +157,7 @@ export class AddressWatch {
     // In a topic that only has redirected commands, a device's name is an ordinary key.
     const expectsCommands = storesCommands(hub, topic);
     const written: Promise<unknown>[] = [];
-    for (cursor.reset(range); cursor.nextBatch(); )
+    for (cursor.reset(range); cursor.nextBatch();)
       while (cursor.nextRecord()) {
         const { offset } = cursor;
         if (offset < from || offset >= range.nextOffset) continue;

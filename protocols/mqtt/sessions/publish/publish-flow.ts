@@ -62,8 +62,7 @@ const OUTCOME_UNKNOWN = REASON.SERVER_BUSY;
 
 /** With `isInLog`, the append has succeeded, and only the retained table lacks the message so far. */
 export type PublishResult =
-  | Published
-  | (AppendRejected & { readonly isInLog?: true; readonly confirm?: InboundPublish['confirm'] });
+  Published | (AppendRejected & { readonly isInLog?: true; readonly confirm?: InboundPublish['confirm'] });
 
 interface Outcome extends Answer, Pick<InboundPublish, 'confirm'> {
   /** Set for a temporary failure: the hub retries the publishes, or leaves them for the client to send again. */
@@ -234,7 +233,7 @@ export class PublishFlow {
     // Close the chain first, so that a re-entrant publish with the same promise gets a new callback.
     if (lastWaiting?.logWrite === first.logWrite) lastWaiting = undefined;
     const outcome = outcomeOf(result);
-    for (let next: PublishBatch | undefined = first; next !== undefined; ) {
+    for (let next: PublishBatch | undefined = first; next !== undefined;) {
       const batch: PublishBatch = next;
       next = batch.nextWaiting;
       // A batch that is queued behind a stalled write must not keep other clients' batches alive.
@@ -394,7 +393,7 @@ export class PublishFlow {
     let qos0Count = batch.count;
     if (!hasFailed) counters.publishesStored += batch.appendCount;
     this.#count -= batch.count;
-    for (let next = batch.first; next !== undefined; ) {
+    for (let next = batch.first; next !== undefined;) {
       const publish: InboundPublish = next;
       next = publish.nextInBatch;
       publish.nextInBatch = undefined;

@@ -199,7 +199,7 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     nodes[0] = this.#root;
     let first = 0;
     let count = 1;
-    for (let start = 0; start <= topic.length && first < count; ) {
+    for (let start = 0; start <= topic.length && first < count;) {
       const slash = topic.indexOf('/', start);
       const end = slash < 0 ? topic.length : slash;
       const level = topic.slice(start, end);

@@ -77,7 +77,7 @@ const USER_NAME = Buffer.from(ATTRIBUTE.USER);
 
 /** The {@link ATTRIBUTE.USER} of the cursor's record. Only the hub writes attributes, so no client can forge it. */
 export function readUser(cursor: RecordCursor): Owner {
-  for (cursor.rewindAttributes(); cursor.nextAttribute(); )
+  for (cursor.rewindAttributes(); cursor.nextAttribute();)
     if (keyEquals(USER_NAME, cursor.bytes, cursor.nameStart, cursor.nameEnd))
       return cursor.bytes.toString('utf8', cursor.itemStart, cursor.itemEnd);
   return undefined;

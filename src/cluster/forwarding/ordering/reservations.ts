@@ -155,7 +155,7 @@ export class Reservations {
   #runDeferred(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
-    for (let count = 0; count !== this.#deferred.length; ) {
+    for (let count = 0; count !== this.#deferred.length;) {
       count = this.#deferred.length;
       this.#deferredKeys.clear();
       for (const { write, receivedStamp } of this.#deferred.splice(0)) this.#runOrDefer(write, receivedStamp);

@@ -72,7 +72,7 @@ export function valueSchemaHeader(cursor: RecordCursor): Buffer | undefined {
   cursor.rewindHeaders();
   for (let count = 0; count < DECODED_HEADERS_MAX && cursor.nextHeader(); count++)
     found = ifValueSchema(cursor) ?? found;
-  for (cursor.rewindAttributes(); cursor.nextAttribute(); ) found = ifValueSchema(cursor) ?? found;
+  for (cursor.rewindAttributes(); cursor.nextAttribute();) found = ifValueSchema(cursor) ?? found;
   return found?.subarray(0, SCHEMA_HEADER_BYTES_MAX);
 }
 

@@ -149,7 +149,7 @@ export class TopicBirths implements BirthListener {
     if (stored !== undefined || log === undefined) return stored;
     const cursor = hub.cursor();
     for await (const range of readRanges(log, sourceOffset, sourceOffset + 1, 1))
-      for (cursor.reset(range); cursor.nextBatch(); )
+      for (cursor.reset(range); cursor.nextBatch();)
         while (cursor.nextRecord())
           if (cursor.offset === sourceOffset) return await reduce(payloadOf(cursor));
     // The birth may have been copied and removed meanwhile.
@@ -206,7 +206,7 @@ export class TopicBirths implements BirthListener {
     const isOnlyPartition = hub.topics.getById(this.#topicId)?.partitions.length === 1;
     const mayHaveBirth = range.bytes.subarray(range.start, range.end).includes(BIRTH_LEVEL);
     const cursor = hub.cursor();
-    for (cursor.reset(range); cursor.nextBatch(); )
+    for (cursor.reset(range); cursor.nextBatch();)
       while (mayHaveBirth && cursor.nextRecord()) {
         const mqttTopic = sparkplugTopicOf(hub, log, cursor);
         if (!BIRTH_MESSAGE.test(mqttTopic) || cursor.valueEnd <= cursor.valueStart) continue;
@@ -308,7 +308,7 @@ function sparkplugTopicOf({ mapping }: Hub, { topic, partition }: Partition, cur
   if (by !== 'name') return messageTopic;
   const { bytes, keyStart, keyEnd } = cursor;
   const headers: ValueHeader[] = [];
-  for (cursor.rewindHeaders(); headers.length < DECODED_HEADERS_MAX && cursor.nextHeader(); )
+  for (cursor.rewindHeaders(); headers.length < DECODED_HEADERS_MAX && cursor.nextHeader();)
     headers.push({
       name: bytes.subarray(cursor.nameStart, cursor.nameEnd),
       value: bytes.subarray(cursor.itemStart, cursor.itemEnd),

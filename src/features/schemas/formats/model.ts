@@ -79,7 +79,7 @@ export async function unpackModel({ containers, members, scalars }: PackedModel)
   let yieldAt = MEMBERS_PER_CHECK;
   for (let index = 0; index < built.length; index++) {
     const container = containerAt(index);
-    for (let start = at, end = at + containers[2 * index + 1]!; at < end; ) {
+    for (let start = at, end = at + containers[2 * index + 1]!; at < end;) {
       if (Array.isArray(container)) container[at - start] = next();
       else if (container instanceof Set) container.add(next());
       else if (container instanceof Map) container.set(next(), next());

@@ -28,14 +28,7 @@ export interface Violation {
 
 /** An integer is a bigint if its type has 64 bits or, in JSON, if a number cannot hold it. Objects may lack a prototype. */
 export type DecodedValue =
-  | null
-  | boolean
-  | number
-  | bigint
-  | string
-  | Uint8Array
-  | DecodedValue[]
-  | { [field: string]: DecodedValue };
+  null | boolean | number | bigint | string | Uint8Array | DecodedValue[] | { [field: string]: DecodedValue };
 
 /** Shared by the validations of one payload against several JSON Schemas. */
 export interface Trial {

@@ -13,8 +13,7 @@ const FIRST_MESSAGE: readonly number[] = [0];
 
 /** A GUID is a lowercase UUID with hyphens. */
 export type SchemaId =
-  | { readonly id: number; readonly guid?: undefined }
-  | { readonly guid: string; readonly id?: undefined };
+  { readonly id: number; readonly guid?: undefined } | { readonly guid: string; readonly id?: undefined };
 
 /** Reads the start of a payload or header. `end` is the offset after the id. Returns undefined if there is no id. */
 export function readSchemaId(bytes: Uint8Array): (SchemaId & { readonly end: number }) | undefined {

@@ -146,7 +146,7 @@ export class PartitionProducer {
   }
 
   async #drain(queues: readonly Queue[], signal: AbortSignal): Promise<void> {
-    for (let failures = 0; ; ) {
+    for (let failures = 0; ;) {
       const byLeader = new Map<string | undefined, Queue[]>();
       for (const queue of queues.filter(({ records, storedCount }) => storedCount < records.length)) {
         const leader = this.#route!.leaders[queue.partition];

@@ -83,7 +83,7 @@ test.each([1, 20_000, LIMIT])(
       { ...identity, records, baseSequence, baseOffset: 0, lastOffset: 399, byteLength: 130_000 },
     ]);
     const received: MemoryRecord[] = [];
-    for (let fromOffset = 0; fromOffset < 400; ) {
+    for (let fromOffset = 0; fromOffset < 400;) {
       const part = encodeBatches(new BatchEncoder(), cursor, range, {
         fromOffset,
         bytesMax,

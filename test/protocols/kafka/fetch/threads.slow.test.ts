@@ -132,7 +132,7 @@ async function openBacklog({ config = {}, fill = appendAll, start, isCompressed 
   /** Reads up to the end or the first error. */
   const consume = async (fromOffset = 0, isolationLevel = 0) => {
     const responses = [await fetch(fromOffset, isolationLevel)];
-    for (let last = responses[0]!; last.errorCode === 0 && last.nextOffset < partition.highWatermark; ) {
+    for (let last = responses[0]!; last.errorCode === 0 && last.nextOffset < partition.highWatermark;) {
       last = await fetch(last.nextOffset, isolationLevel);
       responses.push(last);
     }
@@ -304,7 +304,7 @@ test('a read_committed fetch lists the aborted transactions and stops at an open
   };
   const { partition, fetch, metric } = await openBacklog({ fill });
   const seen: number[] = [];
-  for (let offset = 0; offset < partition.lastStableOffset; ) {
+  for (let offset = 0; offset < partition.lastStableOffset;) {
     const { batches, abortedTransactions, nextOffset } = await fetch(offset, READ_COMMITTED);
     const producerIds = [...new Set(batches.map(({ batch }) => batch.producerId))];
     const withRecords = batches.filter(({ batch }) => !batch.isControl).map(({ batch }) => batch.producerId);

@@ -393,7 +393,7 @@ test('each record is stored once and in order across kills under load', { timeou
 /** Extracts all record values from partition 0. */
 async function valuesOf(client: KafkaSocket, topic: string): Promise<string[]> {
   const values: string[] = [];
-  for (let offset = 0; ; ) {
+  for (let offset = 0; ;) {
     const { responses } = await client.request(api.fetch, 11, fetchOf(topic, offset));
     const { records, highWatermark } = responses[0]!.partitions[0]!;
     const found = [...(records ?? Buffer.alloc(0)).toString('latin1').matchAll(/\d{4}\/\d+\+0/g)];

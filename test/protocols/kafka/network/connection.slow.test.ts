@@ -156,7 +156,7 @@ describe('limits', () => {
       Array.from({ length: 60 }, () => [api.fetch, 11, fetchOf('t', 0)] as const),
     );
     // Wait until the kernel buffers are full and the reads stop.
-    for (let settled = -1; settled !== reads.mock.calls.length; ) {
+    for (let settled = -1; settled !== reads.mock.calls.length;) {
       settled = reads.mock.calls.length;
       for (let index = 0; index < 20; index++) await other.request(api.metadata, 1, metadataOf());
     }

@@ -17,7 +17,7 @@ export interface DecodedBatch {
 
 export async function readBatches(bytes: Buffer): Promise<DecodedBatch[]> {
   const decoded: DecodedBatch[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const batch = readRecordBatch(bytes, at, bytes.length);
     checkBatchCrc(batch);
     const section = await decompress(

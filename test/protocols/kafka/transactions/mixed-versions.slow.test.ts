@@ -48,7 +48,7 @@ async function committedCount(
   partition: number,
 ): Promise<number> {
   let count = 0;
-  for (let offset = 0; ; ) {
+  for (let offset = 0; ;) {
     const request = fetchOf(topic, offset, { partition, isolationLevel: 1 });
     const response = await client.socket.request(api.fetch, 11, request);
     const { lastStableOffset, highWatermark, records, abortedTransactions } =

@@ -276,7 +276,7 @@ async function batchesOf(number: number) {
   const partition = kafka.hub.topics.get(OFFSETS_TOPIC)!.partitions[number]!;
   const batches: { records: { value: Buffer | null }[] }[] = [];
   const cursor = kafka.hub.cursor();
-  for (let offset = 0; offset < partition.highWatermark; ) {
+  for (let offset = 0; offset < partition.highWatermark;) {
     const range = await partition.read({ offset, maxBytes: 1 << 20, upTo: 'highWatermark' });
     if (range.refused !== undefined) throw new Error(range.message);
     cursor.reset(range);

@@ -4,7 +4,7 @@ import { byCodeUnits, pageOfNames } from '../../../../protocols/mqtt/admin/name-
 
 function allPages(names: Iterable<string>, limit: number, search?: string): string[] {
   const seen: string[] = [];
-  for (let after: string | undefined; ; ) {
+  for (let after: string | undefined; ;) {
     const page = pageOfNames(names, { after, limit, search });
     expect(page.names.length).toBeLessThanOrEqual(limit);
     seen.push(...page.names);

@@ -423,7 +423,7 @@ describe('an isolated node', () => {
         () => 'accepted',
         ({ code, message }) => code ?? message,
       );
-    for (let result = ''; result !== 'ECONNREFUSED'; ) {
+    for (let result = ''; result !== 'ECONNREFUSED';) {
       result = await clock.fastForward(refusal());
       expect(['the connection ended', 'ECONNRESET', 'ECONNREFUSED']).toContain(result);
     }

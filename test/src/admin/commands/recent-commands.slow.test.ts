@@ -18,7 +18,7 @@ async function setUp(deviceCount: number, bytesMax?: number, hash?: (id: string)
   let stored = 0;
 
   async function store(count: number, topicFor = topicOf): Promise<void> {
-    for (const end = stored + count; stored < end; ) {
+    for (const end = stored + count; stored < end;) {
       const indexes = Array.from({ length: Math.min(5000, end - stored) }, () => stored++);
       await Promise.all(
         indexes.map((index) =>

@@ -89,7 +89,7 @@ it.each([
   const pages: number[][] = [];
   slowdown = 1e12;
   try {
-    for (let cursor: string | null = ''; cursor !== null; ) {
+    for (let cursor: string | null = ''; cursor !== null;) {
       const { records, end } = await read(topic, `${cursor && `cursor=${cursor}`}${where}`);
       pages.push(records.map(({ offset }) => offset));
       cursor = end.next;

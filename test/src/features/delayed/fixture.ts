@@ -31,10 +31,10 @@ export async function valuesOf(hub: Hub, topic: string): Promise<string[]> {
   const partition = hub.topics.partition(topic, 0)!;
   const values: string[] = [];
   const cursor = hub.cursor();
-  for (let offset = 0; offset < partition.highWatermark; ) {
+  for (let offset = 0; offset < partition.highWatermark;) {
     const range = await partition.read({ offset, maxBytes: 1 << 20, upTo: 'highWatermark' });
     if (range.refused !== undefined) throw new Error(range.message);
-    for (cursor.reset(range); cursor.nextBatch(); )
+    for (cursor.reset(range); cursor.nextBatch();)
       while (cursor.nextRecord())
         values.push(cursor.bytes.toString('utf8', cursor.valueStart, cursor.valueEnd));
     offset = range.nextOffset;

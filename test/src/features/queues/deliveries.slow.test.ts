@@ -160,7 +160,7 @@ test('every record is accepted or dead-lettered, has one holder at a time and ne
     }
     harness.wait(RULES.lockMs);
     harness.scan(harness.log.length);
-    for (let offsets = [-1]; offsets.length > 0; ) {
+    for (let offsets = [-1]; offsets.length > 0;) {
       harness.writeDeadLetters();
       offsets = harness.acquire('kafka-1', 5);
       for (const offset of offsets) harness.acknowledge('kafka-1', offset, 'accept');

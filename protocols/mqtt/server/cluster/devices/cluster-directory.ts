@@ -30,8 +30,7 @@ const REFUSALS_MAX = 1000;
 
 type Refusals = (readonly [clientId: string, refusal: DeviceRefusal])[];
 type ReadReply =
-  | { readonly device: DeviceDetail | undefined; readonly error?: undefined }
-  | { error: string };
+  { readonly device: DeviceDetail | undefined; readonly error?: undefined } | { error: string };
 
 export class ClusterDirectory implements DeviceDirectory {
   readonly #hub: Hub;

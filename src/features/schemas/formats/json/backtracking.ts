@@ -142,7 +142,7 @@ function run(
     const instruction = instructions[next++]!;
     if (instruction.op === 'match') return true;
     if (step(instruction)) continue;
-    for (next = UNSET; next < 0; ) {
+    for (next = UNSET; next < 0;) {
       if (stack.length === 0) return false;
       at = stack.pop()!;
       next = stack.pop()!;

@@ -103,7 +103,7 @@ class Client {
 
   /** Acknowledges messages until three consecutive pings bring no more. */
   async drain(): Promise<void> {
-    for (let quiet = 0; quiet < 3; ) {
+    for (let quiet = 0; quiet < 3;) {
       this.acknowledge(Number.POSITIVE_INFINITY);
       const before = this.#connection?.received.length ?? 0;
       await this.#request({ cmd: 'pingreq' }, 'pingresp');

@@ -34,7 +34,7 @@ test('searches agree with a model through additions, removals and a checkpoint',
     for (const [at, topic] of topics.entries()) model.set(topic, offset + at);
     partition.logStartOffset = offset / 2;
     for (const [topic, last] of model) if (last < offset / 2) model.delete(topic);
-    for (let row = index.sweep(1); row !== 0; ) row = index.sweep(row);
+    for (let row = index.sweep(1); row !== 0;) row = index.sweep(row);
     expect(index.table.size).toBe(model.size);
   }
   source.position = 12_000;
@@ -83,6 +83,6 @@ test.each([
   expect([source.hasOmissions, index.bytes <= 1_000_000]).toEqual([true, true]);
 
   partition.logStartOffset = 20_002;
-  for (let row = index.sweep(1); row !== 0; ) row = index.sweep(row);
+  for (let row = index.sweep(1); row !== 0;) row = index.sweep(row);
   expect([source.hasOmissions, index.bytes]).toEqual([false, 0]);
 });

@@ -45,7 +45,7 @@ test('the topic tree shows a quiet topic beside a busy and a large branch', asyn
     { topic: 'garden/soil', recentMessages: 0, kafkaTopic: 'garden', latest: { value: '41', offset: 0 } },
   ]);
   const paged = [];
-  for (let cursor = ''; cursor !== null; ) {
+  for (let cursor = ''; cursor !== null;) {
     const page = await hub.get(`mqtt/topics?parent=garden&limit=1${cursor && `&cursor=${cursor}`}`);
     paged.push(...page.items.map(({ topic, topics }) => `${topic} ${topics}`));
     cursor = page.next;

@@ -65,7 +65,7 @@ it.each([
     ['größe//ü', 'größe/é/ü', 'größe/é/ö'].map((topic) => ({ topic, value: retainedValue('x') })),
   );
   const names: string[] = [];
-  for (const scan = table.scan(); !scan.ended; ) {
+  for (const scan = table.scan(); !scan.ended;) {
     await table.scanNext(
       scan,
       (state, name) => {

@@ -167,7 +167,7 @@ it('a scan returns the message of its snapshot, although that was never written'
   table.replaceInMemory(update('later'));
   await table.writeBack();
   const payloads = [];
-  for (const scan = table.scan(); !scan.ended; ) {
+  for (const scan = table.scan(); !scan.ended;) {
     for (const { stored } of await table.scanNext(scan, snapshot.stateOf))
       payloads.push(stored!.message.bytes.toString('utf8', stored!.message.payloadStart));
   }

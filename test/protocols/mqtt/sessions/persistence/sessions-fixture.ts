@@ -21,7 +21,7 @@ async function storedKeys(hub: Hub): Promise<string[]> {
   const cursor = hub.cursor();
   for (const partition of hub.topics.get(SESSIONS_TOPIC)!.partitions)
     for await (const range of readRanges(partition, 0, partition.lastStableOffset))
-      for (cursor.reset(range); cursor.nextBatch(); )
+      for (cursor.reset(range); cursor.nextBatch();)
         while (cursor.nextRecord()) keys.push(cursor.bytes.toString('utf8', cursor.keyStart, cursor.keyEnd));
   return keys;
 }
