@@ -30,6 +30,9 @@ jobs:
         with:
           go-version-file: test/interop/clients/go/go.mod
           cache: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
       - uses: actions/setup-java@v4
         with:
           distribution: temurin

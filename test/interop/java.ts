@@ -30,7 +30,7 @@ const avro = programsOf('java-avro', join(cacheDirectory, 'avro-java'));
 
 /** Fetches the jars unless cached. Returns the reason if they are unavailable. */
 export async function prepareJars({ pom, directory }: JarSet): Promise<string | undefined> {
-  if (!(await isInstalled('java'))) return 'java is not installed (a JDK 17 is needed)';
+  if (!(await isInstalled('java'))) return 'java is not installed (JDK 25 is needed)';
   return ensureCached(directory, async (partial) => {
     if (!(await isInstalled('mvn'))) return `mvn is not installed, and ${directory} holds no jars`;
     const copy = ['-q', '-B', '-f', pom, 'dependency:copy-dependencies', `-DoutputDirectory=${partial}`];
@@ -50,11 +50,12 @@ export const prepareAvroJava = (): Promise<string | undefined> => prepareProgram
 async function preparePrograms(programs: Programs): Promise<string | undefined> {
   const problem = await prepareJars(programs.jars);
   if (problem !== undefined) return problem;
-  if (!(await isInstalled('javac'))) return 'javac is not installed (a JDK 17 is needed)';
+  if (!(await isInstalled('javac'))) return 'javac is not installed (JDK 25 is needed)';
   return ensureCached(classDirectory(programs), async (partial) => {
     const classPath = join(programs.jars.directory, '*');
     const files = javaFiles(programs).map((name) => join(programs.sources, name));
-    const compile = ['-Xlint:all,-processing,-classfile', '-cp', classPath, '-d', partial, ...files];
+    const options = ['--release', '25', '-Xlint:all,-processing,-classfile'];
+    const compile = [...options, '-cp', classPath, '-d', partial, ...files];
     const { code, stdout, stderr } = await new Child('javac', compile, { timeoutMs: 120_000 }).finished;
     if (code !== 0) throw new Error(`javac failed:\n${stdout}${stderr}`);
     return undefined;

@@ -10,19 +10,20 @@ interface Environment {
 
 const msgpack: Environment = {
   directory: join(cacheDirectory, 'python-log-reader'),
-  packages: ['msgpack==1.2.4', 'zstandard==0.25.0'],
+  packages: ['msgpack==1.2.4', 'zstandard==0.26.0'],
 };
 const kafka: Environment = {
   directory: join(cacheDirectory, 'python-kafka'),
   packages: [
-    'kafka-python==3.0.12',
-    'confluent-kafka==2.16.1',
-    'aiokafka==0.14.0',
+    'kafka-python==3.0.13',
+    'confluent-kafka==2.16.2',
+    'aiokafka==0.15.0',
     // Compression codecs for kafka-python and aiokafka.
-    'cramjam==2.14.0',
+    'cramjam==2.16.0',
     'python-snappy==0.7.3',
+    // It has no wheel for Python 3.15, so pip compiles it.
     'lz4==4.4.5',
-    'zstandard==0.25.0',
+    'zstandard==0.26.0',
   ],
 };
 
