@@ -57,7 +57,7 @@ export class Generators {
   async #compile(flags: readonly string[]): Promise<void> {
     for (const name of PROGRAMS) {
       const source = join(import.meta.dirname, 'load', `${name}.c`);
-      await run('cc', ['-O2', '-o', join(this.#directory, name), source, ...flags]);
+      await run('cc', ['-std=gnu23', '-O2', '-o', join(this.#directory, name), source, ...flags]);
     }
   }
 

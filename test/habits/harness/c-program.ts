@@ -12,10 +12,11 @@ export async function cProgram(name: string, ...flags: string[]): Promise<string
   const texts = [source, ...headers.map((file) => join(dirname(source), file))].map((file) =>
     readFileSync(file),
   );
-  const hash = createHash('sha256').update(Buffer.concat(texts)).update(flags.join(' ')).digest('hex');
+  const options = ['-std=gnu23', '-O1', ...flags];
+  const hash = createHash('sha256').update(Buffer.concat(texts)).update(options.join(' ')).digest('hex');
   const directory = join(cacheDirectory, `habit-${name}-${hash.slice(0, 12)}`);
   await ensureCached(directory, async (partial) => {
-    await run('cc', ['-O1', '-o', join(partial, name), source, ...flags]);
+    await run('cc', ['-o', join(partial, name), source, ...options]);
     return undefined;
   });
   return join(directory, name);
