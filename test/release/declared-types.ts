@@ -9,7 +9,7 @@ import {
   SymbolFlags,
   type Type,
   type Symbol as TypeSymbol,
-} from 'typescript/unstable/sync';
+} from 'typescript/sync';
 import { buildGraph, type Edge, type NameGraph } from './name-graph.ts';
 
 /** `checkout` must be built. */
@@ -30,7 +30,9 @@ export function declaredTypes(checkout: string, scratchDirectory: string): NameG
   writeFileSync(project, JSON.stringify(config));
   const api = new API({ cwd: checkout });
   try {
-    const { checker, program } = api.updateSnapshot({ openProjects: [project] }).getProject(project)!;
+    const { checker, program } = api
+      .createSnapshot({ openProjects: [project] })
+      .getConfiguredProject(project)!;
     const roots = Object.entries(modules).flatMap(([name, file]) =>
       checker
         .getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(file)!)!)
