@@ -21,7 +21,6 @@ const kafka: Environment = {
     // Compression codecs for kafka-python and aiokafka.
     'cramjam==2.16.0',
     'python-snappy==0.7.3',
-    // It has no wheel for Python 3.15, so pip compiles it.
     'lz4==4.4.5',
     'zstandard==0.26.0',
   ],
