@@ -7,16 +7,16 @@ const FETCH = { timeoutMs: 900_000 };
 const PYTHON = 'python=3.14.8';
 /** The others are requirements of the modules that its MQTT and Tasmota integrations import. */
 const HOME_ASSISTANT = [
-  'homeassistant==2026.12.4',
+  'homeassistant==2027.1.0',
   'paho-mqtt==2.1.0',
-  'HATasmota==0.10.2',
-  'aiohasupervisor==0.11.0',
+  'HATasmota==0.11.0',
+  'aiogithubapi==26.0.0',
+  'aiohasupervisor==0.12.0',
   'PyTurboJPEG==1.8.3',
   'numpy==2.3.2',
 ];
-const ESPHOME = ['esphome==2026.10.0'];
-/** The newest series that runs on Node 20. */
-const NODE_RED = 'node-red@4.1.18';
+const ESPHOME = ['esphome==2026.12.4'];
+const NODE_RED = 'node-red@5.0.12';
 
 /** A command that runs a Python module, which may use only loopback addresses. */
 export type PythonCommand = readonly [interpreter: string, ...args: string[]];
