@@ -30,12 +30,24 @@ jobs:
         with:
           go-version-file: test/interop/clients/go/go.mod
           cache: false
-      - uses: actions/setup-python@v5
-        with:
-          python-version-file: .python-version
       - uses: actions/setup-java@v4
         with:
           distribution: temurin
           java-version: 25
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      # The image's GCC 12 rejects -std=gnu23, and the builds of actions/setup-python need a newer glibc than the image has.
+      - name: Install Python and GCC
+        run: |
+          tools=$RUNNER_TEMP/tools
+          micromamba create -y -p "$tools/python" --override-channels -c conda-forge "python=$(cat .python-version)"
+          micromamba create -y -p "$tools/gcc" --override-channels -c conda-forge gcc_impl_linux-64=16
+          mkdir "$tools/bin"
+          printf '#!/bin/sh\nexec %s "$@"\n' "$tools/python/bin/python3" > "$tools/bin/python3"
+          # The C programs use Debian's headers and libraries.
+          printf '#!/bin/sh\nexec %s --sysroot=/ "$@"\n' "$tools/gcc/bin/x86_64-conda-linux-gnu-cc" > "$tools/bin/cc"
+          chmod +x "$tools"/bin/*
+          echo "$tools/bin" >> "$GITHUB_PATH"
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: bash .ci/run
