@@ -21,8 +21,6 @@ const WIDE_INSTRUCTION_STEPS = 4;
 const LONG_CLASS = /\[(?:\\.|[^\]\\]){100}/s;
 /** RE2 folds the case of a range one character at a time. */
 const IGNORES_CASE = /\(\?[a-zA-Z]*i/;
-/** RE2 would read a named backreference as literal text. */
-const NAMED_BACKREFERENCE = /\(\?<[^=!].*\\k</s;
 const WIDE_RANGE = /-(\\x\{|\\u|\\?[^ -~])/;
 const TOKEN = /\\[xpP]\{\w*\}|\\.|\[\^?\]?(?:\[:\^?[a-z]+:\]|\\.|[^\]\\])*\]|\{(\d+)(?:,(\d*))?\}|./gs;
 /** RE2 syntax that can hide the operand of a repeat from TOKEN: quoted text, a range up to `[`, and flags after the start. */
@@ -73,23 +71,28 @@ export class Patterns {
   }
 
   #linear(source: string, sourceSize: number): Pattern | undefined {
-    if (NAMED_BACKREFERENCE.test(source)) return undefined;
     if (IGNORES_CASE.test(source) && WIDE_RANGE.test(source)) return undefined;
-    const translated = RE2JS.translateRegExp(source);
+    const translated = unlessRefused(() => RE2JS.translateRegExp(source));
+    if (translated === undefined) return undefined;
     const size = Math.max(expandedSize(translated), sourceSize);
     if (this.#linearSize + size > SIZE_MAX) return undefined;
-    let regex: RE2JS;
-    try {
-      regex = compileRegex(translated);
-    } catch {
-      return undefined;
-    }
+    const regex = unlessRefused(() => compileRegex(translated));
+    if (regex === undefined) return undefined;
     this.#linearSize += size;
-    const isWide = /\\p/i.test(source) || LONG_CLASS.test(translated);
+    const isWide = /\\p/i.test(source) || LONG_CLASS.test(source);
     const steps = widthOf(regex) * (isWide ? WIDE_INSTRUCTION_STEPS : INSTRUCTION_STEPS);
     const stepsPerCharacter = Math.max(CHARACTER_STEPS_MIN, Math.ceil(steps));
     this.compiledBytes += regexBytes(regex);
     return { source, translated, stepsPerCharacter };
+  }
+}
+
+/** RE2 refuses backreferences when it translates a pattern, and lookaround when it compiles one. */
+function unlessRefused<Result>(step: () => Result): Result | undefined {
+  try {
+    return step();
+  } catch {
+    return undefined;
   }
 }
 

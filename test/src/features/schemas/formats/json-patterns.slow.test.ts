@@ -27,6 +27,15 @@ it.each([
   expect(violation({ pattern }, invalid)).toMatch(/^must match the pattern/);
 });
 
+it.each(['^\\S+$', '^[^\\s]+$', '^(?=a)\\S+$'])('counts Unicode spaces as white space in %s', (pattern) => {
+  const verdicts = ['aä', 'a b', 'a\u00a0b', 'a\u3000b'].map((text) => violation({ pattern }, text));
+  expect(verdicts.map((verdict) => verdict === undefined)).toEqual([true, false, false, false]);
+});
+
+it.each(['^[\\s\\S]*$', '^[\\S]+$', '^[\\w\\s.,;:!?-]*$'])('validates a MiB of text with %s', (pattern) => {
+  expect(violation({ pattern }, 'a'.repeat(2 ** 20))).toBeUndefined();
+});
+
 it('applies lookaround to the names of properties', () => {
   const schema = { patternProperties: { '^(?!x-)': { type: 'number' } } };
   expect([violation(schema, { 'x-a': '' }), violation(schema, { a: '' })]).toEqual([
