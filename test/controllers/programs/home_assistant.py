@@ -47,6 +47,8 @@ class Owner:
             )
         flows = self.hass.config_entries.flow
         flow = await flows.async_init("mqtt", context={"source": "user"})
+        # The menu's entry "Over the network".
+        await flows.async_configure(flow["flow_id"], {"next_step_id": "broker"})
         result = await flows.async_configure(flow["flow_id"], form)
         return result.get("errors") or result["type"]
 
