@@ -12,8 +12,9 @@ import sys
 from unittest.mock import Mock
 
 import homeassistant.core  # isort: skip. The other modules import it in a cycle.
+from aiohttp import ThreadedResolver
 from homeassistant import auth, bootstrap, config_entries, core_config, loader, runner
-from homeassistant.helpers import device_registry, translation
+from homeassistant.helpers import aiohttp_client, device_registry, translation
 from homeassistant.setup import async_setup_component
 
 INTEGRATIONS = ("mqtt", "tasmota")
@@ -98,6 +99,8 @@ async def start():
     # The integrations register pages with the web server, which does not run.
     hass.http = Mock()
     hass.config.components.add("http")
+    # Tasmota's integration opens an HTTP session, whose own resolver would start mDNS on the network adapters.
+    aiohttp_client._async_get_or_create_resolver = lambda hass: ThreadedResolver()
     assert await async_setup_component(hass, "homeassistant", {})
     await core_config.async_process_ha_core_config(hass, {})
     for domain in hass.config_entries.async_domains():
