@@ -51,7 +51,10 @@ test('an ESP32 accepts the YAML with either framework, and its logs need the bac
   plug.client.on('close', () => closings++);
   const asDevice = esphome(fleet, LOGS.replace(/ --username.*/, ''), yaml + ESP32('esp-idf'));
   await asDevice.waitFor(/Connected to MQTT broker/, 120_000);
-  await expect.poll(fleet.problems).toEqual([expect.stringContaining('plug-1/debug')]);
+  // The command subscribes to the log and then to the status. The problem names only the newest denial.
+  await expect.poll(fleet.problems).toEqual([expect.stringContaining('read on mqtt "plug-1/status"')]);
+  const [, clientId] = /client "(.+?)"/.exec((await fleet.problems())[0]!)!;
+  expect(await fleet.shell(`polylog devices show ${clientId}`)).toContain('read on mqtt "plug-1/debug"');
   expect(closings).toBe(0);
 });
 
