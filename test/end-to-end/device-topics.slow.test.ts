@@ -50,6 +50,7 @@ const FIRMWARE: Readonly<Record<string, Firmware>> = {
     filters: [
       'esphome/discover',
       'esphome/ping/one',
+      'esphome/logs/one',
       'one/switch/relay/command',
       'one/cover/gate/tilt/command',
     ],

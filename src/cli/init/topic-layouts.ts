@@ -18,7 +18,7 @@ export const LAYOUTS: Readonly<Record<LayoutName, DeviceTemplates>> = {
   esphome: {
     readings: ['{user}/+/+/state', '{user}/+/+/+/state', '{user}/debug'],
     status: ['{user}/status', 'homeassistant/+/{user}/+/config', 'esphome/discover/{user}'],
-    commands: ['{user}/+/+/command', '{user}/+/+/+/command', 'esphome/ping/{user}'],
+    commands: ['{user}/+/+/command', '{user}/+/+/+/command', 'esphome/ping/{user}', 'esphome/logs/{user}'],
     broadcasts: ['esphome/discover'],
   },
   shelly: {
