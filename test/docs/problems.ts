@@ -51,8 +51,7 @@ const CONDITIONS: Record<string, string> = {
   'old-passwords-ending':
     'Devices have not used their new password, and the [old one ends](../operations/devices.md#changing-a-password) within three days',
   'publishes-waiting': 'MQTT publishes wait to be stored. The log event `mqtt-publish-waiting` has the cause',
-  'receipts-delayed':
-    '[Receipts](../reference/command-reference.md#limits-and-failures) cannot be written now',
+  'receipts-delayed': '[Receipts](../guides/commands.md#limits-and-failures) cannot be written now',
   'device-changes-delayed':
     'The sessions of [added or removed devices](devices.md#added-devices) cannot be updated now. The hub retries',
   'device-name-reserved':
@@ -68,7 +67,7 @@ const CONDITIONS: Record<string, string> = {
   'commands-expired':
     'An added device lost a command to the default [lifetime](../guides/commands.md#how-long-a-command-waits), in the last hour. Set `mqtt.keep_commands` to a duration',
   'commands-misaddressed':
-    'In the last hour, a command had a [wrong key](../reference/command-reference.md#wrong-addresses), or asked for a receipt from a removed or unknown device',
+    'In the last hour, a command had a [wrong key](../guides/commands.md#wrong-addresses), or asked for a receipt from a removed or unknown device',
   'commands-missed':
     'An added device without a session was offline when it was sent a command, in the last hour; see `mqtt.keep_commands`',
   'commands-too-large':

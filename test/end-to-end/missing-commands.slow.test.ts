@@ -1,4 +1,4 @@
-// An operator follows docs/reference/command-reference.md. In the cluster, the device and the operator use different nodes.
+// An operator follows docs/guides/commands.md. In the cluster, the device and the operator use different nodes.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { startCluster } from '../helpers/cluster.ts';
 import { subscribe } from '../helpers/mqtt-operations.ts';
