@@ -64,6 +64,7 @@ export class LastValues implements MqttLastValues {
   /** Undefined while the index is off. */
   #routing: string | undefined;
   #closing: Promise<unknown> | undefined;
+  #isClosed = false;
 
   constructor(options: LastValuesOptions) {
     this.#options = options;
@@ -73,9 +74,10 @@ export class LastValues implements MqttLastValues {
     hub.guardRemovals(async ({ topicId, partition }, endOffset) => {
       const log = hub.topics.getById(topicId)?.partitions[partition];
       // A follower must not wait for a write, because that write may need its replication.
-      if (log?.isLeader && Number.isFinite(endOffset))
-        await this.#markBeforeRemoval(log, Math.min(endOffset, log.lastStableOffset));
-      return endOffset;
+      if (!log?.isLeader || !Number.isFinite(endOffset)) return endOffset;
+      await this.#markBeforeRemoval(log, Math.min(endOffset, log.lastStableOffset));
+      // A shutdown ends the marking before it stops retention, so the records must stay until the next start.
+      return this.#isClosed && this.#routing !== undefined && this.retained.dependOn(log) ? 0 : endOffset;
     });
   }
 
@@ -121,7 +123,7 @@ export class LastValues implements MqttLastValues {
     const routing = options.lastValues ? JSON.stringify(settings) : undefined;
     if (routing === this.#routing) return;
     this.#routing = routing;
-    const closed = this.close();
+    const closed = this.#closeIndexer();
     if (routing === undefined) return;
     const bytesMax = options.lastValueBytesMax;
     const seed = hub.random.below(2 ** 31);
@@ -130,7 +132,12 @@ export class LastValues implements MqttLastValues {
     this.#indexer = new Indexer(hub, index, routing, this.retained, closed);
   }
 
-  async close(): Promise<void> {
+  close(): Promise<void> {
+    this.#isClosed = true;
+    return this.#closeIndexer();
+  }
+
+  async #closeIndexer(): Promise<void> {
     this.#closing = Promise.all([this.#closing, this.#indexer?.close()]).then(Boolean);
     this.#indexer = undefined;
     await this.#closing;

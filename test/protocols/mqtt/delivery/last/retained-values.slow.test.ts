@@ -85,6 +85,24 @@ test('retention at a start does not uncover a retained message that a record of 
   expect(await hub.values('a/#')).toEqual(EXPECTED);
 });
 
+test('a shutdown keeps the records whose removal is waiting for the index', async () => {
+  const hub = await start();
+  await publishStates(hub.current().mqttPort);
+  const { broker } = hub.current();
+  const log = broker.hub.topics.partition('a', 0)!;
+  const { lastValues } = broker.messaging!;
+  // The front end closes before retention stops.
+  vi.spyOn(lastValues.retained, 'confirmLoaded').mockImplementationOnce(async () => {
+    await lastValues.close();
+    return true;
+  });
+  expect(await log.deleteRecords(log.highWatermark)).toHaveProperty('refused');
+  await hub.restart();
+  expect(await hub.values('a/dead')).toEqual({ 'a/dead': 'offline' });
+  await deleteAll(hub.current());
+  expect(await hub.values('a/#')).toEqual(EXPECTED);
+});
+
 test('a change to the mapping does not uncover an outdated retained message', async () => {
   const rule = '[[mapping]]\nmatch = "plant/#"\ntopic = "meters"\n';
   const hub = await start();
