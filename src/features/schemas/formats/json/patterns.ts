@@ -13,6 +13,8 @@ const PATTERNS_MAX = 200;
 const SIZE_MAX = 20_000;
 /** A class such as `\p{L}` has hundreds of ranges. */
 const UNICODE_CLASS_SIZE = 100;
+/** The translation spells `\s` out in about 100 characters, which must all be compiled. */
+const ATOM_LENGTH_MAX = 10;
 const CHARACTER_STEPS_MIN = 6;
 /** Steps for one instruction and one character. */
 const INSTRUCTION_STEPS = 1.25;
@@ -25,6 +27,7 @@ const WIDE_RANGE = /-(\\x\{|\\u|\\?[^ -~])/;
 const TOKEN = /\\[xpP]\{\w*\}|\\.|\[\^?\]?(?:\[:\^?[a-z]+:\]|\\.|[^\]\\])*\]|\{(\d+)(?:,(\d*))?\}|./gs;
 /** RE2 syntax that can hide the operand of a repeat from TOKEN: quoted text, a range up to `[`, and flags after the start. */
 const HIDES_OPERAND = /\\Q|-\[:|.\(\?[a-zA-Z-]*\)/s;
+const POSIX_CLASS = /\[:\^?[a-z]+:\]/;
 /** RE2 refuses a higher count, also as the product of nested repeats. */
 const REPEAT_MAX = 1_000;
 
@@ -72,9 +75,9 @@ export class Patterns {
 
   #linear(source: string, sourceSize: number): Pattern | undefined {
     if (IGNORES_CASE.test(source) && WIDE_RANGE.test(source)) return undefined;
-    const translated = unlessRefused(() => RE2JS.translateRegExp(source));
+    const translated = unlessRefused(() => translate(source));
     if (translated === undefined) return undefined;
-    const size = Math.max(expandedSize(translated), sourceSize);
+    const size = Math.max(expandedSize(translated), sourceSize, translated.length / ATOM_LENGTH_MAX);
     if (this.#linearSize + size > SIZE_MAX) return undefined;
     const regex = unlessRefused(() => compileRegex(translated));
     if (regex === undefined) return undefined;
@@ -85,6 +88,16 @@ export class Patterns {
     this.compiledBytes += regexBytes(regex);
     return { source, translated, stepsPerCharacter };
   }
+}
+
+/**
+ * A pattern in RE2's own syntax keeps RE2's `\s` and `\S`. The translation would spell them out, which is wrong in quoted
+ * text and after a POSIX class, and inflates the estimate of {@link expandedSize}.
+ */
+function translate(source: string): string {
+  if (!HIDES_OPERAND.test(source) && !POSIX_CLASS.test(source)) return RE2JS.translateRegExp(source);
+  const masked = source.replace(/\\(?:([sS])|.)/gs, (text, letter) => (letter ? `\\p{RE2_${letter}}` : text));
+  return RE2JS.translateRegExp(masked).replace(/\\p\{RE2_([sS])\}/g, '\\$1');
 }
 
 /** RE2 refuses backreferences when it translates a pattern, and lookaround when it compiles one. */

@@ -32,8 +32,25 @@ it.each(['^\\S+$', '^[^\\s]+$', '^(?=a)\\S+$'])('counts Unicode spaces as white 
   expect(verdicts.map((verdict) => verdict === undefined)).toEqual([true, false, false, false]);
 });
 
+it.each([
+  ['^[[:alpha:]\\s]+$', 'ab c', 'a ]'],
+  ['^[^[:digit:]\\S]+$', ' \t', 'a'],
+  ['^(?i)[a-z\\s]{1,255}$', 'Ab c', 'A1'],
+  ['^\\Q\\s\\E\\s\\\\s$', '\\s \\s', '\\s \\ '],
+])('reads white space in %s, which has the syntax of RE2', (pattern, valid, invalid) => {
+  expect(violation({ pattern }, valid)).toBeUndefined();
+  expect(violation({ pattern }, invalid)).toMatch(/^must match the pattern/);
+});
+
 it.each(['^[\\s\\S]*$', '^[\\S]+$', '^[\\w\\s.,;:!?-]*$'])('validates a MiB of text with %s', (pattern) => {
   expect(violation({ pattern }, 'a'.repeat(2 ** 20))).toBeUndefined();
+});
+
+it('limits the memory of patterns that consist of white space', () => {
+  const anyOf = Array.from({ length: 10 }, (_, n) => ({ pattern: `^${n}${'\\s'.repeat(990)}` }));
+  const schema = parse(JSON.stringify({ anyOf }));
+  expect(schema.compiledBytes).toBeLessThan(64 * 2 ** 20);
+  expect(schema.validate(Buffer.from(`"9${' '.repeat(990)}"`))).toBeUndefined();
 });
 
 it('applies lookaround to the names of properties', () => {
