@@ -253,8 +253,14 @@ function parseDocument(text: string, { file, isEmbedded }: LoadOptions): RawConf
  * in pasted text and hard to see in an editor.
  */
 function syntaxHint(text: string, line: number, column: number): string {
-  const content = text.split('\n')[line - 1] ?? '';
+  const lines = text.split('\n');
+  const content = lines[line - 1] ?? '';
   if (content.startsWith('```')) return 'this line is a Markdown code fence; remove it';
+  const header = /^\s*(\[[^[\]]+\])\s*(#|$)/.exec(content)?.[1];
+  const earlier = header
+    ? lines.slice(0, line - 1).findLastIndex((each) => each.trim().startsWith(header))
+    : -1;
+  if (earlier >= 0) return `${header} is already on line ${earlier + 1}; move these keys there`;
   const character = content.charAt(column - 1);
   // The parser may report the start of the key or value that contains the space.
   const spaceIndex = content

@@ -38,6 +38,13 @@ describe('the document', () => {
       ['polylog.toml:2: invalid TOML: defining a key multiple times is invalid (column 1)'],
     ],
     [
+      'a repeated section',
+      '[log]\r\n[mqtt]  # devices\r\nqueues = true\r\n\r\n[mqtt]\r\ncommand_lifetime = "2d"\r\n',
+      [
+        'polylog.toml:5: invalid TOML: defining a key multiple times is invalid ([mqtt] is already on line 2; move these keys there)',
+      ],
+    ],
+    [
       'a table instead of a value',
       `${LISTENER}[log]\nlevel.x = 1`,
       ['polylog.toml:6: log.level: must be one of debug, info, warn, error, not a table'],
