@@ -50,7 +50,10 @@ async function writeMachine(target: string, options: AddMachineOptions, io: CliI
   const relative = path.join(MACHINES_DIRECTORY, directoryNameOf(name));
   const directory = path.join(fleet, relative);
   if (isLoopback(name))
-    throw new CommandError(`--add-machine names ${name}, which the other machines cannot reach.`, EXIT.usage);
+    throw new CommandError(
+      `--add-machine names ${name}, which the other machines cannot reach. Give its name or network address.`,
+      EXIT.usage,
+    );
   if (existsSync(directory)) throw new CommandError(`${directory} already exists. No files were written.`);
   const machines = await readMachines(fleet, io.environment);
   if (machines.some((machine) => machine.name === name))

@@ -70,7 +70,10 @@ function checkMachines(machines: readonly string[]): void {
       `needs ${MACHINES.min} to ${MACHINES.max} machines, not ${machines.length}, as in hub-1,hub-2,hub-3`,
     );
   for (const [index, machine] of machines.entries()) {
-    if (isLoopback(machine)) throw refuse(`names ${machine}, which the other machines cannot reach`);
+    if (isLoopback(machine))
+      throw refuse(
+        `names ${machine}, which the other machines cannot reach. Give its name or network address`,
+      );
     if (machines.indexOf(machine) < index) throw refuse(`names ${machine} twice`);
   }
 }
