@@ -92,6 +92,12 @@ export class NodeSettings {
     return { sections, effective: withSettings(file, this.#shared) };
   }
 
+  /** The sections that differ both from the running file and from this one, as after an edit that preceded a restart. */
+  pendingSections(file: BrokerConfig): string[] {
+    const before = differingSections(this.#shared, settingsOf(this.file));
+    return differingSections(this.#shared, settingsOf(file)).filter((section) => before.includes(section));
+  }
+
   /** Stores a reloaded file's cluster-wide settings, if they differ. @throws ClusterError or HubError */
   async publish(file: MemberConfig, hub: LocalHub): Promise<void> {
     const { metadata, log } = this.#context;

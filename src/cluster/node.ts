@@ -154,6 +154,10 @@ class ClusterNode {
     return this.#settings.findOutdated(file);
   }
 
+  pendingSections(file: BrokerConfig): string[] {
+    return this.#settings.pendingSections(file);
+  }
+
   /** Applies a reloaded file, and with `all` its cluster-wide settings on every node. @throws ClusterError or HubError */
   async reconfigure(config: MemberConfig, scope: 'all' | 'node' = 'all'): Promise<void> {
     if (scope === 'all') await this.#settings.publish(config, this.hub);

@@ -33,6 +33,13 @@ export interface ReloadOptions {
   readonly force?: boolean;
 }
 
+/** The part of a reload's result that a comparison of the two files does not show. */
+export interface ReloadEffects {
+  readonly warning?: string;
+  /** Cluster-wide sections that were stored, and that had differed from the previous file too. */
+  readonly sections?: readonly string[];
+}
+
 export interface ValueInEffect extends EffectiveValue {
   /** The value in the file, if it takes effect only after a restart. */
   readonly pending?: unknown;
@@ -45,7 +52,7 @@ export interface ConfigurationOptions {
    * Applies a configuration. If it throws, nothing has changed except the keys that a PartlyAppliedError lists. The
    * error message is shown to the operator, and so is a returned warning.
    */
-  apply(broker: BrokerConfig, log: LogConfig, options: ReloadOptions): Promise<string | undefined>;
+  apply(broker: BrokerConfig, log: LogConfig, options: ReloadOptions): Promise<ReloadEffects | undefined>;
   readonly log: Logger;
 }
 
@@ -139,9 +146,9 @@ export class Configuration {
     const broker = resolveBroker(changes.merged, this.#options.workingDirectory, locate);
     const values = this.#valuesAfterReload(next, new Set(changes.needsRestart));
     await sleep(STEP_PAUSE_MS);
-    let applyWarning: string | undefined;
+    let effects: ReloadEffects | undefined;
     try {
-      applyWarning = await this.#apply(broker, changes.merged.log, options);
+      effects = await this.#apply(broker, changes.merged.log, options);
     } catch (error) {
       const message = error instanceof Error ? error.message : String(error);
       const source = { kind: 'file', file: this.file, line: undefined } as const;
@@ -151,7 +158,11 @@ export class Configuration {
     this.#effectiveValues = values;
     this.#loaded = { ...next, validated: changes.merged, broker };
     for (const warning of next.warnings) this.#log.warn('config-warning', { problem: formatIssue(warning) });
-    return { ...this.#includeChangedTlsFiles(changes), ...(applyWarning && { warning: applyWarning }) };
+    const { warning, sections = [] } = effects ?? {};
+    return {
+      ...includeSections(this.#includeChangedTlsFiles(changes), sections),
+      ...(warning && { warning }),
+    };
   }
 
   /** Reports a TLS setting as applied if its path is the same but the file's content has changed. */
@@ -215,6 +226,17 @@ export class Configuration {
       variables.filter(([name]) => name.startsWith('POLYLOG__') || referencedNames.has(name)),
     );
   }
+}
+
+/** Reports the sections as applied, unless a key in them already is. */
+function includeSections(lists: ReloadLists, sections: readonly string[]): ReloadLists {
+  const isIn = (key: string, section: string) => `${key}.`.startsWith(`${section}.`);
+  const added = sections.filter((section) => !lists.applied.some((key) => isIn(key, section)));
+  return {
+    ...lists,
+    applied: [...lists.applied, ...added],
+    unchanged: lists.unchanged.filter((key) => !added.some((section) => isIn(key, section))),
+  };
 }
 
 function toReloadLists({ applied, needsRestart, unchanged }: ReloadLists): ReloadLists {

@@ -120,6 +120,7 @@ export async function openClusterMember(
       );
     },
     findOutdated: (file) => node.findOutdated(file),
+    pendingSections: (file) => node.pendingSections(file),
     reconfigure: async ({ cluster = node.config.cluster, ...next }, scope) => {
       const previous = node.config.cluster;
       tcp.reconfigure(cluster);

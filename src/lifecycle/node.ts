@@ -46,6 +46,8 @@ export interface OpenNode {
   findOutdated?(
     file: BrokerConfig,
   ): { readonly sections: readonly string[]; readonly effective: BrokerConfig } | undefined;
+  /** The cluster-wide sections that differ both from the node's running file and from this one. */
+  pendingSections?(file: BrokerConfig): readonly string[];
   /** The scope `node` leaves the cluster-wide settings unchanged. */
   reconfigure(next: BrokerConfig, scope: 'all' | 'node'): Promise<void>;
   /** The replaced mapping rules, as stored with the latest configuration. */

@@ -25,7 +25,7 @@ import {
   type StoreCounters,
 } from '../../storage/index.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
-import type { ReloadOptions } from '../config/configuration.ts';
+import type { ReloadEffects, ReloadOptions } from '../config/configuration.ts';
 import { automaticIoThreads, type IoThreadsSetting } from '../config/io-threads.ts';
 import { mappingSettingsOf } from '../config/mapping-settings.ts';
 import { availableMemory } from '../config/memory.ts';
@@ -67,10 +67,10 @@ export interface Broker extends Admins {
   ready(): readonly string[];
   /**
    * Applies the reloadable settings (docs/reference/configuration.md).
-   * @returns a warning if the cluster-wide settings were left out
+   * @returns in a cluster, a warning if the cluster-wide settings were left out, or the pending sections that were stored
    * @throws HubError or BrokerError if nothing was changed, or PartlyAppliedError, which lists the changes made
    */
-  reconfigure(next: BrokerConfig, options?: ReloadOptions): Promise<string | undefined>;
+  reconfigure(next: BrokerConfig, options?: ReloadOptions): Promise<ReloadEffects | undefined>;
   /** Resolves with the reason if the broker begins to stop by itself. */
   readonly halted: Promise<string>;
   /** Resolves within 5 s of the call or of the last progress, even if a step hangs. Idempotent. */
@@ -222,18 +222,19 @@ class RunningBroker implements Broker {
     return this.#config;
   }
 
-  reconfigure(next: BrokerConfig, { force = false }: ReloadOptions = {}): Promise<string | undefined> {
+  reconfigure(next: BrokerConfig, { force = false }: ReloadOptions = {}): Promise<ReloadEffects | undefined> {
     return this.#serialize(async () => {
       const file = this.#node?.restrict?.(next) ?? next;
       const outdated = force ? undefined : this.#node?.findOutdated?.(file);
+      const pending = this.#node?.pendingSections?.(file) ?? [];
       await this.#reconfigure(file, outdated?.effective);
-      if (outdated === undefined) return undefined;
+      if (outdated === undefined) return pending.length > 0 ? { sections: pending } : undefined;
       const { sections } = outdated;
       this.#log.warn('cluster-settings-kept', { sections });
-      return (
+      const warning =
         `the cluster has newer settings than this file (${sections.join(', ')}), so only this node's own settings were reloaded; ` +
-        'update the file, or replace them with "polylog reload --force"'
-      );
+        'update the file, or replace them with "polylog reload --force"';
+      return { warning };
     });
   }
 

@@ -83,9 +83,9 @@ export async function start(flags: StartOptions, cli: CliIo, demo?: Demo): Promi
     log,
     apply: async (nextConfig, { level }, reloadOptions) => {
       if (brokerRef.broker === undefined) throw new Error('the hub is starting');
-      const warning = await brokerRef.broker.reconfigure(nextConfig, reloadOptions);
+      const effects = await brokerRef.broker.reconfigure(nextConfig, reloadOptions);
       log.levels.configure(level);
-      return warning;
+      return effects;
     },
   });
   process.on('SIGHUP', () => void configuration.reload());

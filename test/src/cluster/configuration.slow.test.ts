@@ -125,21 +125,24 @@ it('reloads only the own settings of an outdated file, unless it is edited or fo
   };
   await reload(file(2, 4));
   await expectEverywhere(4);
-  expect(await reload(file(1, 5))).toBeUndefined();
+  expect(await reload(file(1, 5))).toEqual({ sections: ['topics'] });
   await expectEverywhere(5);
   for (const inflightMax of [7, 8]) {
-    expect(await reload(file(2, 4, `mqtt.inflight_max=${inflightMax}`))).toMatch(/\(topics\).*--force/);
+    expect(await reload(file(2, 4, `mqtt.inflight_max=${inflightMax}`))).toEqual({
+      warning: expect.stringMatching(/\(topics\).*--force/),
+    });
     expect(cluster.node(2).broker.config).toMatchObject({ mqtt: { inflightMax }, topics: { partitions: 5 } });
   }
   await restart(file(2, 4));
-  expect(await reload(file(2, 4))).toContain('--force');
+  expect(await reload(file(2, 4))).toEqual({ warning: expect.stringContaining('--force') });
   await expectEverywhere(5);
-  expect(await reload(file(2, 4), { force: true })).toBeUndefined();
+  expect(await reload(file(2, 4), { force: true })).toEqual({ sections: ['topics'] });
   await expectEverywhere(4);
   // An edit counts even if it returns to earlier settings, or was made while the node was stopped.
   await reload(file(2, 5));
   await expectEverywhere(5);
   await restart(file(2, 6));
-  await reload(file(2, 6));
+  expect(await reload(file(2, 6))).toEqual({ sections: ['topics'] });
   await expectEverywhere(6);
+  expect(await reload(file(2, 6))).toBeUndefined();
 });

@@ -11,7 +11,7 @@ import { formatIssue, formatSource } from '../../../src/config/sources.ts';
 import { TestLog } from '../hub/test-log.ts';
 import { LISTENER } from './fixtures.ts';
 
-async function open(text: string, environment: Record<string, string> = {}) {
+async function open(text: string, environment: Record<string, string> = {}, effects?) {
   const workingDirectory = mkdtempSync(path.join(tmpdir(), 'polylog-configuration-'));
   onTestFinished(() => rmSync(workingDirectory, { recursive: true }));
   const write = (next: string) => writeFileSync(path.join(workingDirectory, 'polylog.toml'), next);
@@ -30,6 +30,7 @@ async function open(text: string, environment: Record<string, string> = {}) {
       const error = applyErrors.pop();
       if (error !== undefined) throw error;
       applied.push(broker);
+      return effects;
     },
   });
   const value = (key: string) => {
@@ -42,6 +43,16 @@ async function open(text: string, environment: Record<string, string> = {}) {
   };
   return { configuration, write, reload, value, applied, applyErrors, log, workingDirectory };
 }
+
+it('lists the cluster-wide sections that a reload stores, although the file has not changed', async () => {
+  const hub = await open(LISTENER, {}, { sections: ['access', 'topics'] });
+  const { applied, unchanged } = await hub.configuration.reload();
+  expect(applied).toEqual(['access', 'topics']);
+  expect(unchanged.filter((key) => /^(access|topics)\b/.test(key))).toEqual([]);
+  expect(unchanged).toContain('mqtt.receive_maximum');
+  hub.write(`${LISTENER}[topics]\npartitions = 3\n`);
+  expect(await hub.reload()).toMatchObject({ applied: ['topics.partitions', 'access'] });
+});
 
 it('applies a reload and shows pending values beside effective ones', async () => {
   const hub = await open(`${LISTENER}[mqtt]\nreceive_maximum = 5\n`);
