@@ -1,4 +1,4 @@
-// Runs the web app of docs/operations/customers.md, with its HTML unchanged. Its host names resolve to local servers.
+// Runs the configuration and the unchanged HTML of docs/guides/web-app.md. Its host names resolve to local servers.
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ import { writeFleet } from '../helpers/fleet-files.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { launchChromium } from './chromium.ts';
 
-const GUIDE = readFileSync('docs/operations/customers.md', 'utf8');
+const GUIDE = readFileSync('docs/guides/web-app.md', 'utf8');
 const blocks = (language) =>
   [...GUIDE.matchAll(new RegExp(`\`\`\`${language}\n(.*?)\`\`\``, 'gs'))].map((match) => match[1]);
 const [HTML] = blocks('html');
