@@ -17,6 +17,8 @@ const AWAIT_BY_STORED_NAME = { puback: AWAIT.PUBACK, pubrec: AWAIT.PUBREC, pubco
 const SLOTS_MIN = 16;
 /** A larger table is released when it becomes empty. */
 const SLOTS_KEPT_MAX = 4096;
+/** So is one with this many slots for each message since it was last empty, because each would be a CPU cache miss. */
+const SLOTS_PER_MESSAGE_MAX = 32;
 
 const NO_IDS = new Uint16Array(0);
 const NO_AWAITING = new Uint8Array(0);
@@ -35,6 +37,7 @@ export class InFlightMessages {
   #sendOrder = NO_SEND_ORDER;
   #hashShift = 32;
   #size = 0;
+  /** Restarts when the table becomes empty. */
   #nextSendOrder = 0;
   #lastPacketId = 0;
   /** Packet IDs restored from the previous connection and not yet resent. */
@@ -194,8 +197,9 @@ export class InFlightMessages {
       freeSlot = next;
     }
     ids[freeSlot] = 0;
-    this.#size--;
-    if (this.#size === 0 && ids.length > SLOTS_KEPT_MAX) this.#resize(0);
+    if (--this.#size > 0) return;
+    if (ids.length > Math.min(SLOTS_KEPT_MAX, SLOTS_PER_MESSAGE_MAX * this.#nextSendOrder)) this.#resize(0);
+    this.#nextSendOrder = 0;
   }
 
   #grow(): void {

@@ -47,6 +47,16 @@ it('matches the contents and order of a Map after random operations', () => {
   );
 });
 
+it('keeps the send order through bursts of any size', () => {
+  const inFlight = new InFlightMessages();
+  for (const length of [800, 8, 8, 3000, 2, 1, 40, 2, 800, 100, 3]) {
+    const packetIds = Array.from({ length }, () => inFlight.allocate(AWAIT.PUBACK));
+    expect(inFlight.awaited().map(([packetId]) => packetId)).toEqual(packetIds);
+    for (const packetId of packetIds) inFlight.delete(packetId);
+    expect([inFlight.size, inFlight.get(packetIds[0]!)]).toEqual([0, undefined]);
+  }
+});
+
 it('skips in-flight packet IDs after wrapping around', () => {
   const inFlight = new InFlightMessages();
   const stuck = inFlight.allocate(AWAIT.PUBACK);
