@@ -42,6 +42,12 @@ it('expires a command, although an older one seems younger because the clock was
   expect(ended).toEqual([false, true, false]);
 });
 
+it('gives commands with the same stamp the lifetime of their own kind', () => {
+  const lifetime = lifetimeOf({}, 0, 10 * MINUTE_MS);
+  const ended = [false, false, true, true, false].map((isQueued) => lifetime.hasEnded(100, isQueued));
+  expect(ended).toEqual([true, true, false, false, true]);
+});
+
 it('gives each command the same answer, whichever were asked about before', () => {
   const stamp = fc.integer({ min: 0, max: NOW });
   const cutoff = fc.record({ stamp, lifetimeMs: fc.constant(MINUTE_MS) });

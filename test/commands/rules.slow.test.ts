@@ -17,7 +17,7 @@ import { subscribe } from '../helpers/mqtt-operations.ts';
 import { unpackFixture } from '../release/data-archive.ts';
 import { newDirectory, spyOn } from '../src/backup/points/fixture.ts';
 import { captureCommand } from '../src/cli/run-command.ts';
-import { CLEAN, drain, numbers, powerOff, produce, send, wakeUp } from './traffic.ts';
+import { CLEAN, drain, numbers, powerOff, produce, send, wake, wakeUp } from './traffic.ts';
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
@@ -29,6 +29,13 @@ const SLOW = { timeout: 280_000 };
 async function start(settings: string, ...names: string[]) {
   const fleet = await startFleet(newDirectory(), settings);
   await fleet.add(...names);
+  return fleet;
+}
+
+async function startWithPartitions(count: number, settings: string, name: string) {
+  const fleet = await startFleet(newDirectory(), settings, new SkippingClock(), count);
+  await fleet.add(name);
+  expect(fleet.broker.hub.topics.get('commands')!.partitions).toHaveLength(count);
   return fleet;
 }
 
@@ -173,6 +180,26 @@ describe.each(['link', 'crash'])('a %s that ends a catch-up', (cause) => {
     expect(await wakeUp(await interrupt(before, device, HOUR), 'gw')).toEqual([`${2 * TAIL_ONLY_MIN - 1}`]);
   });
 
+  test.each([1, 3])(
+    'ends the topics of a tail in %i partitions, also with a late command',
+    SLOW,
+    async (count) => {
+      const before = await startWithPartitions(count, LAYOUT, 'gw');
+      const levels = numbers(2 * TAIL_ONLY_MIN);
+      await send(before, 'gw/level', levels);
+      await send(before, 'gw/door', 'open');
+      await send(before, 'gw/light', 'dim');
+      await send(before, 'gw/light', 'dark', { qos: 0 });
+      await send(before, 'gw/fan', ['slow', 'fast']);
+      const device = await wakeSlowly(before, 'gw');
+      await expectCommands(device, '0');
+      await send(before, 'gw/door', 'close');
+      await expectCommands(device, ...levels.slice(1), 'open');
+      expect(String((await device.expect('publish')).payload)).toBe('dim');
+      expect(await wakeUp(await interrupt(before, device, HOUR), 'gw')).toEqual(['dark', 'close']);
+    },
+  );
+
   test.each([0, 100, 2 * TAIL_ONLY_MIN])(
     'ends a topic whose commands at QoS 0 arrived before the SUBSCRIBE, behind %i overdue ones',
     SLOW,
@@ -271,6 +298,15 @@ test.each([
     expect(await drain(fleet, device, 'gw')).toEqual(numbers(count - 1, 1));
   },
 );
+
+test('the tail of a long queue is not read again when the device reaches it', SLOW, async () => {
+  const fleet = await startWithPartitions(1, DEFAULT, 'gw');
+  await send(fleet, 'gw/level', numbers(2040));
+  for (const id of numbers(8, 2040)) await send(fleet, `gw/${id}`, id);
+  const additions = spyOn(Backlog.prototype, 'add');
+  await expectCommands(await wake(fleet, 'gw'), ...numbers(2048));
+  expect(additions).toHaveBeenCalledTimes(32);
+});
 
 test('a long queue is read from its own end, although the log continues with the commands of another device', async () => {
   const fleet = await start(DEFAULT, 'gw', 'other');

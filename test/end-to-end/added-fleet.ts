@@ -15,9 +15,9 @@ import { captureCommand } from '../src/cli/run-command.ts';
 export const POLL = { timeout: 15_000 };
 const listener = (name: string, protocol: string) =>
   `[[listener]]\nname = "${name}"\nprotocol = "${protocol}"\nbind = "127.0.0.1:0"\nauth = ["plain"]\n`;
-export const tomlOf = (mqtt = '') => `${listener('mqtt', 'mqtt')}${listener('api', 'http')}
+export const tomlOf = (mqtt = '', partitions = 3) => `${listener('mqtt', 'mqtt')}${listener('api', 'http')}
 [topics]
-partitions = 3
+partitions = ${partitions}
 [mqtt]
 last_values = true
 denied_action = "drop"
@@ -152,8 +152,13 @@ export async function expectCommands(device: Connected, ...expected: string[]): 
   }
 }
 
-export async function startFleet(directory = newDirectory(), mqtt = '', clock = new SkippingClock()) {
-  const hub = await startSecureHub(tomlOf(mqtt), { directory, clock });
+export async function startFleet(
+  directory = newDirectory(),
+  mqtt = '',
+  clock = new SkippingClock(),
+  partitions = 3,
+) {
+  const hub = await startSecureHub(tomlOf(mqtt, partitions), { directory, clock });
   onTestFinished(hub.stop);
   return Object.assign(new Fleet(() => [hub.broker]), { directory, clock, reload: hub.reload });
 }

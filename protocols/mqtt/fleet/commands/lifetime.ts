@@ -16,6 +16,8 @@ export class Lifetime {
   readonly #cutoffs: Cutoffs;
   readonly #atMs: number;
   readonly #atMonotonicMs: number;
+  /** Commands that arrived together have the same stamp, and an age takes several readings of the clock. */
+  #last = { stamp: 0, isQueued: false, hasEnded: false };
 
   constructor(hub: Hub, { commandLifetimeMs, keptLifetimeMs }: MqttOptions) {
     this.#hub = hub;
@@ -38,7 +40,10 @@ export class Lifetime {
   }
 
   hasEnded(stamp: number, isQueued: boolean): boolean {
-    return this.isFinal(stamp, isQueued) || this.hasAge(stamp, this.#settingMs(stamp, isQueued));
+    if (stamp === this.#last.stamp && isQueued === this.#last.isQueued) return this.#last.hasEnded;
+    const hasEnded = this.isFinal(stamp, isQueued) || this.hasAge(stamp, this.#settingMs(stamp, isQueued));
+    this.#last = { stamp, isQueued, hasEnded };
+    return hasEnded;
   }
 
   /** Whether a cutoff has passed the command, so that no later setting or clock revives it. */

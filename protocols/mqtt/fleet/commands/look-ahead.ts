@@ -36,6 +36,8 @@ export class LookAhead {
   #isComplete = true;
   /** Above 1, the backlog is only one of this many parts of the queue, or was evicted. */
   #parts = 1;
+  /** Where that part starts. Once the cursors are there, it is the whole queue. */
+  #partStarts: ReadonlyMap<Partition, number> | undefined;
   #charge = 0;
   #turnTimer: Timer | undefined;
 
@@ -54,8 +56,7 @@ export class LookAhead {
 
   /** Whether the session's cursors have passed the commands that were read. */
   get isPassed(): boolean {
-    if (this.#backlog === undefined) return this.#cursors.length === 0;
-    return [...this.#backlog.ends].every(([log, end]) => this.#startIn(log, 1) >= end);
+    return this.#backlog ? this.#hasReached(this.#backlog.ends) : this.#cursors.length === 0;
   }
 
   get #cursors(): readonly QueueCursor[] {
@@ -94,11 +95,16 @@ export class LookAhead {
     if (isSending) this.#isFresh = false;
     // No further command can change the fate of one that a plain command follows.
     if (hasLater(record, this.stateOf(record.message.topicName)?.newestPlain)) return true;
+    if (this.#parts > 1 && this.#partStarts && this.#hasReached(this.#partStarts)) this.#parts = 1;
     if (this.#parts === 1 && (wasFresh || !this.#isComplete || this.#covers(record, isSending))) return true;
     const parts = this.#backlog ? Math.ceil(this.#parts / TAIL_GROWTH) : TAIL_GROWTH ** 2;
     const isLong = this.#cursors.some(({ listedCount }) => listedCount > TAIL_ONLY_MIN);
     void this.#start(isSending, this.#owed.isEmpty && isLong ? parts : 1);
     return false;
+  }
+
+  #hasReached(offsets: ReadonlyMap<Partition, number>): boolean {
+    return [...offsets].every(([log, offset]) => this.#positionIn(log) >= offset);
   }
 
   #covers({ source, offset }: DecodedRecord, isSending: boolean): boolean {
@@ -147,12 +153,14 @@ export class LookAhead {
     const startMs = hub.clock.monotonic();
     const isFirst = this.#backlog === undefined || this.#parts > 1;
     const backlog = isFirst ? new Backlog() : this.#backlog!;
-    const starts = new Map(this.partitions.map((log) => [log, this.#startIn(log, parts)]));
+    const cursors = new Map(this.#cursors.map((cursor) => [cursor.source.partition, cursor]));
+    const partStartIn = (log: Partition) => (parts > 1 ? cursors.get(log)?.lastPartStart(parts) : undefined);
+    const starts = new Map(this.partitions.map((log) => [log, partStartIn(log) ?? this.#positionIn(log)]));
     const source = {
       commands,
       kept,
       owed: this.#owed,
-      offlineEnds: new Map(this.#cursors.map((cursor) => [cursor.source.partition, cursor.offlineEnd])),
+      offlineEnds: new Map([...cursors].map(([log, { offlineEnd }]) => [log, offlineEnd])),
       clientId: session.clientId,
       owner: session.principal,
       subscriptions: dispatchers.storedSubscriptions(session, [...session.subscriptions.keys()]),
@@ -174,6 +182,7 @@ export class LookAhead {
     for (const [log, offset] of starts) backlog.ends.set(log, Math.max(offset, backlog.ends.get(log) ?? 0));
     this.#backlog = backlog;
     this.#parts = parts;
+    this.#partStarts = parts > 1 ? starts : undefined;
     this.#isComplete &&= isComplete;
     if (isFirst && this.#charge > 0) this.#endTurnAfter(TURN_MS + hub.clock.monotonic() - startMs);
     if (!isFirst || parts > 1 || !isComplete || session.closed) return;
@@ -192,6 +201,7 @@ export class LookAhead {
       if (!this.#session.lag?.isResending) topics.clear();
       for (const [topic, { first }] of topics) if (first === undefined) topics.delete(topic);
       this.#parts = TAIL_GROWTH;
+      this.#partStarts = undefined;
       this.#release();
     });
   }
@@ -207,12 +217,9 @@ export class LookAhead {
     }
   }
 
-  #startIn(log: Partition, parts: number): number {
+  #positionIn(log: Partition): number {
     const source = this.#context.dispatchers.sourceOf(log);
-    const cursor = parts > 1 ? this.#cursors.find((each) => each.source === source) : undefined;
-    return (
-      cursor?.lastPartStart(parts) ?? (source ? sessionCursor(this.#session, source) : log.highWatermark)
-    );
+    return source ? sessionCursor(this.#session, source) : log.highWatermark;
   }
 
   #release(): void {

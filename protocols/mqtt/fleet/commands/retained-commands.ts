@@ -89,11 +89,12 @@ export class RetainedCommands {
   /** Compares a retained command with the value that a new subscription gets, or else with the current one. */
   commandOf(record: DecodedRecord): Command | 'wait' {
     const { topicName: topic, retain } = record.message;
-    const subscriptions = retain ? this.#loadSubscriptions() : [];
+    if (!retain) return commandOf(this.#host.hub, record);
+    const subscriptions = this.#loadSubscriptions();
     if (subscriptions === undefined) return 'wait';
     const first = subscriptions.find((each) => each.matches(topic));
     if (first !== undefined) return commandOf(this.#host.hub, record, () => first.entryOf(topic));
-    if (!retain || this.#isRefreshed) return currentCommandOf(this.#host, record);
+    if (this.#isRefreshed) return currentCommandOf(this.#host, record);
     this.#isRefreshed = true;
     this.#run(refreshRetained(this.#host, this.#session));
     return 'wait';
