@@ -219,6 +219,21 @@ describe.each(['link', 'crash'])('a %s that ends a catch-up', (cause) => {
     },
   );
 
+  test('ends a topic whose commands arrived between two SUBSCRIBEs', async () => {
+    const before = await start(LAYOUT, 'gw');
+    await send(before, 'gw/unwanted', 'unwanted');
+    await send(before, 'gw/level', 'first');
+    const device = await before.logIn('gw', { clean: true, properties: { receiveMaximum: 1 } }, 5);
+    await subscribe(device, 'commands/gw/level');
+    await expectCommands(device, 'first');
+    await send(before, 'gw/relay', ['ON', 'OFF']);
+    await send(before, 'gw/level', 'last');
+    await expectCommands(device, 'last');
+    await subscribe(device, 'commands/gw/relay');
+    expect(String((await device.expect('publish')).payload)).toBe('ON');
+    expect(await wakeUp(await interrupt(before, device, HOUR), 'gw')).toEqual(['OFF']);
+  });
+
   test('still sends a later command that arrived during the catch-up', async () => {
     const before = await start(LAYOUT, 'gw');
     await send(before, 'gw/first', 'first');

@@ -109,7 +109,7 @@ export class HeldCommands {
     const command = { ...positionOfOrigin(record), ...unsent };
     this.#entries.push({ command, topic, qos, stamp, wasOffline, isDue, isAnnounced: false });
     this.#recount();
-    this.#sender.lookAhead.noteHeld(record);
+    this.#sender.lookAhead.noteHeld(record, isDue);
     this.#session.noteSkipped(record.logSource!);
     if (isDue) this.#wake();
     return true;

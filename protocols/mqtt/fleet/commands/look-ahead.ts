@@ -81,11 +81,14 @@ export class LookAhead {
     return !this.#isComplete || (state ? hasLater(position, state.newest) : this.#parts > 1);
   }
 
-  /** Call when the cursors pass a command that is not sent yet. */
-  noteHeld(record: DecodedRecord): void {
-    if (this.stateOf(record.message.topicName) === undefined) return;
+  /**
+   * Call when the cursors pass a command that is not sent yet.
+   * @param isDue false if it waits for a SUBSCRIBE. Its topic is then added, because a continued read starts at the cursors
+   */
+  noteHeld(record: DecodedRecord, isDue: boolean): void {
+    if (this.#backlog === undefined || (isDue && !this.stateOf(record.message.topicName))) return;
     const command = currentCommandOf(this.#context, record);
-    this.#backlog!.add(command).first ??= command;
+    this.#backlog.add(command).first ??= command;
   }
 
   /** @param isSending whether the commands that have arrived since the last read matter too */
