@@ -3,6 +3,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
 import { unretainedOf } from '../../protocols/mqtt/delivery/retained/unretained-commands.ts';
 import { Backlog } from '../../protocols/mqtt/fleet/commands/backlog.ts';
+import { CommandQueue } from '../../protocols/mqtt/fleet/commands/command-queue.ts';
 import {
   OWN_TOPICS_MAX,
   SHARED_TOPICS_MAX,
@@ -14,6 +15,7 @@ import { SkippingClock } from '../helpers/clocks.ts';
 import { startCluster } from '../helpers/cluster.ts';
 import { writeRecord } from '../helpers/fake-mqtt-hub.ts';
 import { subscribe } from '../helpers/mqtt-operations.ts';
+import { untilTrue } from '../helpers/wait.ts';
 import { unpackFixture } from '../release/data-archive.ts';
 import { newDirectory, spyOn } from '../src/backup/points/fixture.ts';
 import { captureCommand } from '../src/cli/run-command.ts';
@@ -227,6 +229,30 @@ describe.each(['link', 'crash'])('a %s that ends a catch-up', (cause) => {
     await subscribe(device, 'commands/gw/level');
     await expectCommands(device, 'first');
     await send(before, 'gw/relay', ['ON', 'OFF']);
+    await send(before, 'gw/level', 'last');
+    await expectCommands(device, 'last');
+    await subscribe(device, 'commands/gw/relay');
+    expect(String((await device.expect('publish')).payload)).toBe('ON');
+    expect(await wakeUp(await interrupt(before, device, HOUR), 'gw')).toEqual(['OFF']);
+  });
+
+  test('ends a topic whose commands arrived during the first read, before their SUBSCRIBE', async () => {
+    const before = await start(LAYOUT, 'gw');
+    await send(before, 'gw/level', ['first', 'second']);
+    const earlier = await wake(before, 'gw');
+    for (const _ of ['first', 'second']) await earlier.expect('publish');
+    await powerOff(before, earlier, 'gw');
+    const { read } = Backlog.prototype;
+    const offers = spyOn(CommandQueue.prototype, 'offer');
+    spyOn(Backlog.prototype, 'read').mockImplementationOnce(async function (...args) {
+      const isComplete = await read.apply(this, args);
+      await send(before, 'gw/relay', ['ON', 'OFF']);
+      await untilTrue(() => offers.mock.calls.length > 0);
+      return isComplete;
+    });
+    const device = await before.logIn('gw', { clean: true, properties: { receiveMaximum: 1 } }, 5);
+    await subscribe(device, 'commands/gw/level');
+    await expectCommands(device, 'first', 'second');
     await send(before, 'gw/level', 'last');
     await expectCommands(device, 'last');
     await subscribe(device, 'commands/gw/relay');

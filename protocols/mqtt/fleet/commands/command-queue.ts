@@ -263,7 +263,8 @@ export class CommandQueue implements CommandListener<Session> {
 
   /** Handles a command that none of the device's own filters matches. */
   #passOver(record: DecodedRecord): boolean {
-    if (this.#phase === 'new') return false;
+    // A read of the backlog that is under way would miss a command that became held.
+    if (this.#phase === 'new' || this.sender.pending !== undefined) return false;
     const fate = this.sender.decide(record, undefined, record.wasOffline, false);
     if (fate !== 'send') return fate !== 'wait' && record.drop(this.#session, fate);
     const topics = [record.message.topicName];
