@@ -9,7 +9,7 @@ import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
 import { turns } from '../helpers/turns.ts';
 import { delayRecords, untilSummary, valuesOf } from '../src/features/delayed/fixture.ts';
-import { copyAsIfKilled, temporaryDirectory } from '../src/hub/hub-fixture.ts';
+import { copyAsIfKilled, suspendFileWatch, temporaryDirectory } from '../src/hub/hub-fixture.ts';
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
@@ -48,6 +48,7 @@ ${mqtt}`);
   }
 
   async start(): Promise<this> {
+    suspendFileWatch();
     mkdirSync(`${this.#directory}/data`);
     await this.#boot();
     await this.hub.topics.create({ name: 'plant', partitions: 1, replicationFactor: 1, config: {} });
