@@ -209,33 +209,45 @@ describe('retained messages in a cluster', () => {
     await publishing;
   });
 
-  it('sends no older value to a repeated subscription on a node that is behind the index', async () => {
-    await createTopic('gauge', [5]);
-    const { publish } = await connect(2);
-    const { client, next } = await subscribe(4, 'gauge/a');
-    let reply!: (result: unknown) => void;
-    const outcome = new Promise((resolve) => {
-      reply = resolve;
-    });
-    const held = holdRequest(5, 'mqtt.retained.write', outcome);
-    const publishes = [publish('gauge/a', '1', true)];
-    const sendWrite = await held;
-    publishes.push(publish('gauge/a', '2', true));
-    expect([await next(), await next()]).toEqual(['1', '2']);
-    const refresh = vi.spyOn(hubOf(4).cluster.multiNode!.dataPlane, 'refreshScope');
-    const subscribed = client.subscribeAsync('gauge/a', { qos: 1 });
-    await until('the offsets are refreshed', () => refresh.mock.settledResults[0]?.type === 'fulfilled');
-    const { proxy } = hubOf(4).topics.partition('gauge', 0) as unknown as { proxy: { applyReport(): void } };
-    const stall = vi.spyOn(proxy, 'applyReport').mockReturnValue();
-    publishes.push(publish('gauge/a', '3', true));
-    await until('3 is committed', () => hubOf(5).topics.partition('gauge', 0)!.highWatermark === 3);
-    reply(sendWrite());
-    await Promise.all([subscribed, ...publishes]);
-    expect(await next()).toBe('retained 2');
-    stall.mockRestore();
-    await publish('gauge/a', '4', true);
-    expect([await next(), await next()]).toEqual(['3', '4']);
-  });
+  it.each([
+    ['another node', 'gauge'],
+    ["the table's leader", 'meter'],
+  ])(
+    'sends no older value to a repeated subscription on a node that is behind the index, if %s leads the topic',
+    async (_, name) => {
+      const topic = `${name}/a`;
+      const { partitions } = hubOf(4).topics.get('__mqtt_retained')!;
+      const partition = partitionOfKey(Buffer.from(topic), partitions.length);
+      const leadsTable = (nodeId: number) =>
+        hubOf(nodeId).topics.partition('__mqtt_retained', partition)!.isLeader;
+      const leader = name === 'gauge' ? 5 : [1, 2, 3].find(leadsTable)!;
+      await createTopic(name, [leader]);
+      const { publish } = await connect(2);
+      const { client, next } = await subscribe(4, topic);
+      let reply!: (result: unknown) => void;
+      const outcome = new Promise((resolve) => {
+        reply = resolve;
+      });
+      const held = holdRequest(leader, 'mqtt.retained.write', outcome);
+      const publishes = [publish(topic, '1', true)];
+      const sendWrite = await held;
+      publishes.push(publish(topic, '2', true));
+      expect([await next(), await next()]).toEqual(['1', '2']);
+      const refresh = vi.spyOn(hubOf(4).cluster.multiNode!.dataPlane, 'refreshScope');
+      const subscribed = client.subscribeAsync(topic, { qos: 1 });
+      await until('the offsets are refreshed', () => refresh.mock.settledResults[0]?.type === 'fulfilled');
+      const { proxy } = hubOf(4).topics.partition(name, 0) as unknown as { proxy: { applyReport(): void } };
+      const stall = vi.spyOn(proxy, 'applyReport').mockReturnValue();
+      publishes.push(publish(topic, '3', true));
+      await until('3 is committed', () => hubOf(leader).topics.partition(name, 0)!.highWatermark === 3);
+      reply(sendWrite());
+      await Promise.all([subscribed, ...publishes]);
+      expect(await next()).toBe('retained 2');
+      stall.mockRestore();
+      await publish(topic, '4', true);
+      expect([await next(), await next()]).toEqual(['3', '4']);
+    },
+  );
 
   it('refuses a change that arrives after its retry', async () => {
     await createTopic('delayed', [5]);

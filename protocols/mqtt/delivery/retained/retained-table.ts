@@ -200,7 +200,8 @@ export class RetainedTable {
         ? this.#writeBatches(partition, records, defersFlush)
         : forward(partition, records),
     );
-    return this.#trackWrites(changes, writes);
+    // The leader orders forwarded changes. If that is this node, their last one would make the others seem outdated.
+    return this.#trackWrites(changes, writes, forward === undefined ? changes : []);
   }
 
   /**
@@ -321,15 +322,16 @@ export class RetainedTable {
   async #trackWrites(
     changes: readonly StampedChange[],
     writes: readonly Promise<undefined | AppendRejected>[],
+    ordered = changes,
   ): Promise<undefined | AppendRejected> {
     const counts = changes.map(({ topic }) => this.#writesInFlight.add(topic));
-    this.#order.beginWrite(changes);
+    this.#order.beginWrite(ordered);
     const pending = Promise.all(writes);
     this.#pendingWrites.add(pending);
     const failures = await pending;
     this.#pendingWrites.delete(pending);
     this.#writesInFlight.remove(counts);
-    this.#order.endWrite(changes);
+    this.#order.endWrite(ordered);
     return failures.find((failure) => failure !== undefined);
   }
 

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import {
   encodeRetained,
   ownerRecord,
@@ -64,6 +64,16 @@ it.each([
   if (owner !== undefined) await table.write([{ ...changeAt(1), owner }]);
   await table.write(fields.map((each, index) => ({ ...changeAt(2 + index), ...each })));
   expect(table.index.find(topic)?.entry).toMatchObject({ stamp: 3, owner });
+});
+
+it('applies every change of a write that the leader forwards to itself', async () => {
+  const table = await RetainedTable.open(new FakeHub(), 1024);
+  await table.write([changeAt(1)]);
+  const replacements = vi.spyOn(table.index, 'replace');
+  await table.write([changeAt(2), changeAt(3)], (partition, records) =>
+    Promise.resolve().then(() => table.writeAsLeader(partition, records)),
+  );
+  expect(replacements.mock.calls.map(([, { stamp }]) => stamp)).toEqual([2, 3]);
 });
 
 it('moves the arrival clock past a stored stamp from the future', async () => {
