@@ -200,7 +200,7 @@ export class RetainedTable {
         ? this.#writeBatches(partition, records, defersFlush)
         : forward(partition, records),
     );
-    // The leader orders forwarded changes. If that is this node, their last one would make the others seem outdated.
+    // `writeAsLeader` orders forwarded changes. Tracking them here too would make it skip all but each topic's last one.
     return this.#trackWrites(changes, writes, forward === undefined ? changes : []);
   }
 

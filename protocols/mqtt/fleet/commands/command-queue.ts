@@ -263,7 +263,7 @@ export class CommandQueue implements CommandListener<Session> {
 
   /** Handles a command that none of the device's own filters matches. */
   #passOver(record: DecodedRecord): boolean {
-    // A read of the backlog that is under way would miss a command that became held.
+    // A pending look-ahead read has already listed the held commands, so it would miss this one.
     if (this.#phase === 'new' || this.sender.pending !== undefined) return false;
     const fate = this.sender.decide(record, undefined, record.wasOffline, false);
     if (fate !== 'send') return fate !== 'wait' && record.drop(this.#session, fate);

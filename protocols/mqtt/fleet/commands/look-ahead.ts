@@ -36,7 +36,7 @@ export class LookAhead {
   #isComplete = true;
   /** Above 1, the backlog is only one of this many parts of the queue, or was evicted. */
   #parts = 1;
-  /** Where that part starts. Once the cursors are there, it is the whole queue. */
+  /** The start offsets of a partial read. Once every cursor has reached them, the backlog covers the whole queue. */
   #partStarts: ReadonlyMap<Partition, number> | undefined;
   #charge = 0;
   #turnTimer: Timer | undefined;

@@ -50,8 +50,8 @@ export class OwedTopics {
     this.#provisional.delete(topic);
     if (this.isListed(topic)) return;
     const last = this.#chunks.at(-1);
-    const characters = last?.reduce((sum, each) => sum + each.length, 0) ?? CHARACTERS_MAX;
-    const isFull = characters >= CHARACTERS_MAX || last!.length >= TOPICS_MAX;
+    const characters = last?.reduce((sum, each) => sum + each.length, 0) ?? 0;
+    const isFull = !last || last.length >= TOPICS_MAX || characters >= CHARACTERS_MAX;
     if (isFull && this.#chunks.length < OWED_CHUNKS_MAX) this.#chunks.push([]);
     const index = this.#chunks.length - 1;
     this.#chunks[index] = [...this.#chunks[index]!, topic];

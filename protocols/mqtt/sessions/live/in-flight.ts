@@ -17,7 +17,7 @@ const AWAIT_BY_STORED_NAME = { puback: AWAIT.PUBACK, pubrec: AWAIT.PUBREC, pubco
 const SLOTS_MIN = 16;
 /** A larger table is released when it becomes empty. */
 const SLOTS_KEPT_MAX = 4096;
-/** So is one with this many slots for each message since it was last empty, because each would be a CPU cache miss. */
+/** An emptied table is also released above this many slots per message that it held: sparse lookups miss the CPU cache. */
 const SLOTS_PER_MESSAGE_MAX = 32;
 
 const NO_IDS = new Uint16Array(0);
