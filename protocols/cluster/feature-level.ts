@@ -4,10 +4,10 @@
 import type { Cluster } from '../port/index.ts';
 
 /** The highest level of metadata and peer formats that this release supports. */
-export const FEATURE_LEVEL = 10;
+export const FEATURE_LEVEL = 11;
 
 /** The lowest level at which a node runs. Its features need no gate. */
-export const FEATURE_LEVEL_MIN = 9;
+export const FEATURE_LEVEL_MIN = 10;
 
 /** The level that each later feature needs. A released row never changes. */
 export const FEATURE_LEVELS = {
@@ -29,7 +29,7 @@ export const FEATURE_LEVELS = {
   customers: 10,
   /** An older node would keep its copies of an erased device's records. */
   erasure: 10,
-} as const satisfies Record<string, typeof FEATURE_LEVEL>;
+} as const satisfies Record<string, 10 | typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;
 

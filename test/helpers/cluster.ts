@@ -4,6 +4,7 @@ import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
+import { FEATURE_LEVEL_MIN } from '../../protocols/cluster/feature-level.ts';
 import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
 import { initializeCluster, type MemberConfig } from '../../src/cluster/metadata/initialize.ts';
@@ -179,6 +180,14 @@ export class TestCluster {
   evict(nodeId: number): void {
     const [, entry] = [...this.etcd.entries].find(([key]) => key.endsWith(`/live/${nodeId}`))!;
     this.etcd.revokeLease(entry.leaseId!);
+  }
+
+  /** Sets the level of a cluster that was upgraded from the last release, before `polylog cluster upgrade`. */
+  async lowerFeatureLevel(): Promise<void> {
+    const [key, entry] = [...this.etcd.entries].find(([key]) => /^\/polylog\/[^/]+\/cluster$/.test(key))!;
+    const value = JSON.stringify({ ...JSON.parse(entry.value!), featureLevel: FEATURE_LEVEL_MIN });
+    this.etcd.transact({ compare: [], put: [{ key, value }], delete: [], leaseId: undefined });
+    await this.settled();
   }
 
   /** Waits until exactly the running nodes are live and in sync, and each of their partitions has a serving leader. */

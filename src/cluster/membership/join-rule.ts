@@ -17,7 +17,7 @@ import { liveKey } from '../metadata/records.ts';
 import { LEASE_EXPIRY_MARGIN_MS } from './admission.ts';
 
 /** The oldest release from which a running cluster upgrades. */
-const OLDEST_PEER_RELEASE = '0.10.0';
+const OLDEST_PEER_RELEASE = '0.11.0';
 const STOP_ADVICE = 'or stop all nodes and then start them with this release';
 
 /**
@@ -81,8 +81,5 @@ function findObstacle(metadata: ClusterStore, nodeId: number): string | undefine
   return `the running cluster has feature level ${level}, but this release needs ${FEATURE_LEVEL_MIN}; run \`polylog cluster upgrade\` while every node runs ${OLDEST_PEER_RELEASE}, ${STOP_ADVICE}`;
 }
 
-/** Two releases support the minimum level, so the level alone does not decide. */
-function isTooOld(node: NodeRecord | undefined): boolean {
-  if (node === undefined || node.featureLevel > FEATURE_LEVEL_MIN) return false;
-  return (node.version ?? '0').localeCompare(OLDEST_PEER_RELEASE, 'en', { numeric: true }) < 0;
-}
+const isTooOld = (node: NodeRecord | undefined): boolean =>
+  node !== undefined && node.featureLevel < FEATURE_LEVEL_MIN;

@@ -238,26 +238,20 @@ describe('a replicated cluster', () => {
   });
 
   it('upgrades only when every node supports the level', async () => {
-    const lowerLevel = (from: string, to: string) => {
-      const value = JSON.stringify({
-        ...JSON.parse(cluster.etcd.entries.get(`/polylog/test/${from}`)!.value!),
-        featureLevel: 9,
-      });
-      cluster.etcd.transact({
-        compare: [],
-        put: [{ key: `/polylog/test/${to}`, value }],
-        delete: [],
-        leaseId: undefined,
-      });
-    };
-    lowerLevel('cluster', 'cluster');
+    await cluster.lowerFeatureLevel();
     expect(await succeed('cluster status')).toMatch(
-      /features +level 9; .*upgrade`, which prevents a downgrade/,
+      /features +level 10; .*upgrade`, which prevents a downgrade/,
     );
-    lowerLevel('node/3', 'node/7');
-    await expectRefusal('cluster upgrade', 'do not support feature level 10: 7');
+    const node = JSON.parse(cluster.etcd.entries.get('/polylog/test/node/3')!.value!);
+    cluster.etcd.transact({
+      compare: [],
+      put: [{ key: '/polylog/test/node/7', value: JSON.stringify({ ...node, featureLevel: 10 }) }],
+      delete: [],
+      leaseId: undefined,
+    });
+    await expectRefusal('cluster upgrade', 'do not support feature level 11: 7');
     await succeed('nodes remove 7');
-    expect(await succeed('cluster upgrade')).toContain('from 9 to 10');
+    expect(await succeed('cluster upgrade')).toContain('from 10 to 11');
     expect(await succeed('cluster upgrade')).toContain('already');
     expect(await succeed('cluster status')).toMatch(/features +level [1-9]\d*\n/);
   });
