@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 
 /**
  * The sub-folders of each folder, from the highest layer to the lowest. A layer may import only the layers after it.
- * Files directly in the folder are either above all sub-folders or shared by them; the cycle check covers those.
+ * A file directly in the folder belongs to the highest layer that it imports, so lower layers must not import it.
  */
 const LAYERS = {
   '': 'test src protocols storage',
@@ -15,7 +15,7 @@ const LAYERS = {
   'protocols/kafka/':
     'client network handlers requests quotas security configs shares fetch groups transactions records messages wire',
   'protocols/mqtt/': 'admin bridge server fleet delivery sessions wire',
-  'protocols/mqtt/server/': 'handlers input transports cluster standalone system security',
+  'protocols/mqtt/server/': 'handlers pacing input transports cluster standalone system security',
   'protocols/mqtt/fleet/': 'added commands devices',
   'protocols/mqtt/delivery/': 'work-queues share retained last durable dispatch backlog order',
   'protocols/mqtt/sessions/': 'persistence publish live outcomes events state-records subscriptions',
@@ -30,6 +30,9 @@ const LAYERS = {
     'backup offline operations topics forwarding volume replication controller membership metadata peers etcd',
   'src/cli/': 'demo import backup bench log messages provisioning admin init server credentials terminal',
 };
+
+/** Root files that name the services of all layers, and that lower layers still import. */
+const SHARED_CONTEXTS = ['storage/store-context.ts', 'protocols/kafka/api.ts'];
 
 /** The only imports into a protocol's folder from outside, as [importer, imported] patterns. */
 const PROTOCOL_IMPORTS = [
@@ -173,6 +176,27 @@ function brokenRule(from, to) {
   return isAllowed ? undefined : 'only the composition root imports a protocol';
 }
 
+/** Returns the chains by which a layer imports a higher one through the files directly in their parent folder. */
+function chainsThroughRootFiles(graph) {
+  const chains = [];
+  for (const [parent, layers] of Object.entries(LAYERS)) {
+    const isRootFile = (file) =>
+      file.startsWith(parent) && !file.includes('/', parent.length) && !SHARED_CONTEXTS.includes(file);
+    const rank = (file) =>
+      file.startsWith(parent) ? layers.split(' ').indexOf(file.slice(parent.length).split('/')[0]) : -1;
+    for (const [from, targets] of graph) {
+      if (rank(from) < 0) continue;
+      const trails = new Map(targets.filter(isRootFile).map((root) => [root, `${from} → ${root}`]));
+      for (const [root, trail] of trails)
+        for (const to of graph.get(root) ?? []) {
+          if (isRootFile(to) && !trails.has(to)) trails.set(to, `${trail} → ${to}`);
+          if (rank(to) >= 0 && rank(to) < rank(from)) chains.push(`${trail} → ${to}`);
+        }
+    }
+  }
+  return chains;
+}
+
 const withoutComments = (text) => text.replace(/^\s*(\/\/|\/?\*).*/gm, '');
 
 function specifiersOf(text) {
@@ -211,6 +235,10 @@ describe('the source', () => {
       targets.filter((to) => brokenRule(from, to)).map((to) => `${from} → ${to}: ${brokenRule(from, to)}`),
     );
     expect(violations).toEqual([]);
+  });
+
+  it('imports no higher layer through a root file', () => {
+    expect(chainsThroughRootFiles(graph)).toEqual([]);
   });
 
   it('has no import cycles', () => {
@@ -302,6 +330,18 @@ describe('the checks', () => {
     ['protocols/kafka/handlers/produce.ts', 'partition.append(options, fill)'],
   ])('reject the write in %s: %s', (file, code) => {
     expect(bypassedWriteRule(file, code)).toBeDefined();
+  });
+
+  it('detect an import of a higher layer through root files', () => {
+    const imports = {
+      'storage/write/a.ts': ['storage/b.ts'],
+      'storage/format/a.ts': ['storage/b.ts'],
+      'storage/b.ts': ['storage/c.ts'],
+      'storage/c.ts': ['storage/write/d.ts'],
+    };
+    expect(chainsThroughRootFiles(new Map(Object.entries(imports)))).toEqual([
+      'storage/format/a.ts → storage/b.ts → storage/c.ts → storage/write/d.ts',
+    ]);
   });
 
   it('detect a cycle', () => {

@@ -3,10 +3,10 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { QueueReader } from '../../protocols/mqtt/delivery/backlog/queue-reader.ts';
 import { CatchUp } from '../../protocols/mqtt/delivery/dispatch/catch-up.ts';
-import { QUEUE_WAIT_MS_MAX } from '../../protocols/mqtt/delivery/dispatch/queue-before-suback.ts';
 import { DurableSession } from '../../protocols/mqtt/delivery/durable/durable-session.ts';
 import { CommandQueue } from '../../protocols/mqtt/fleet/commands/command-queue.ts';
-import { LEAVE_MS } from '../../protocols/mqtt/fleet/commands/commands-before-pingresp.ts';
+import { LEAVE_MS } from '../../protocols/mqtt/server/pacing/commands-before-pingresp.ts';
+import { QUEUE_WAIT_MS_MAX } from '../../protocols/mqtt/server/pacing/queue-before-suback.ts';
 import { CommandPause } from '../../protocols/mqtt/sessions/live/command-pause.ts';
 import { DownloadWatch } from '../../protocols/mqtt/wire/output/download-watch.ts';
 import { startCluster } from '../helpers/cluster.ts';

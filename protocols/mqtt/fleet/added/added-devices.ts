@@ -3,10 +3,9 @@ import { nextTurn } from '../../../../storage/base/event-loop.ts';
 import { backOffMs, RetryTimer } from '../../../../storage/base/retry-timer.ts';
 import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
 import { delay } from '../../../../storage/base/timeout.ts';
-import type { Context } from '../../client.ts';
 import { MqttError } from '../../errors.ts';
 import { findQueueStart, type QueueStart } from '../commands/prepared-session.ts';
-import { type ClearStatus, nextStep, runNextStep } from './device-changes.ts';
+import { type ClearStatus, type Context, nextStep, runNextStep } from './device-changes.ts';
 
 /** The writes of a round share their flushes. */
 const ROUND_SIZE = 256;

@@ -1,9 +1,26 @@
 // Applies one device's addition or removal to its client ID. README.md has the invariants.
 import { ANONYMOUS, isDeleted } from '../../../access/principals.ts';
-import type { Context } from '../../client.ts';
+import type { Hub } from '../../../port/index.ts';
+import type { SessionLimits } from '../../sessions/persistence/session-limits.ts';
 import { withGeneration } from '../../sessions/persistence/session-owner.ts';
 import type { SessionChanges, SessionStore } from '../../sessions/persistence/session-store.ts';
 import { preparedSession, type QueueStart } from '../commands/prepared-session.ts';
+import type { Devices } from '../devices/devices.ts';
+
+export interface Context {
+  readonly hub: Hub;
+  readonly devices: Devices;
+  /** `server/sessions.ts` describes these members. */
+  readonly sessions: {
+    readonly limits: SessionLimits;
+    coordinates(clientId: string): boolean;
+    onCoordinationChange?(listener: () => void): void;
+    stores(): readonly SessionStore[];
+    storeOf(clientId: string): SessionStore | undefined;
+    serialize(clientId: string, task: () => Promise<void>): Promise<void>;
+    settled(clientId: string): Promise<void>;
+  };
+}
 
 /** `forget` deletes the record of a name that is no longer a device. */
 type Step = 'add' | 'remove' | 'forget';

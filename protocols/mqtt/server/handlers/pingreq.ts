@@ -1,9 +1,9 @@
 // PINGREQ (section 3.12).
 import type { PacketHandler } from '../../client.ts';
 import { malformed } from '../../errors.ts';
-import { answerAfterCommands } from '../../fleet/commands/commands-before-pingresp.ts';
 import { PINGRESP } from '../../wire/packets/cold-packets.ts';
 import { PACKET_TYPE } from '../../wire/packets/framing.ts';
+import { answerAfterCommands } from '../pacing/commands-before-pingresp.ts';
 
 export const pingreqHandler: PacketHandler = {
   type: PACKET_TYPE.PINGREQ,

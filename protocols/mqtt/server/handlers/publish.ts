@@ -17,7 +17,6 @@ import { type RetainedPublish, retainedRejection } from '../../delivery/retained
 import { MqttError, protocolError } from '../../errors.ts';
 import type { HookPublish } from '../../hooks.ts';
 import { REASON } from '../../reason-codes.ts';
-import { orderNextPublish } from '../../sessions/publish/next-publish.ts';
 import { Publish } from '../../sessions/publish/publish.ts';
 import type { PublishRejection, Route } from '../../sessions/publish/routes.ts';
 import { chosenTimestamp } from '../../sessions/publish/timestamp.ts';
@@ -477,4 +476,16 @@ function switchRoute(client: ConnectedClient, route: Route): void {
   if (lastRoute === undefined || !lastRoute.isKept || attributes.has(lastRoute)) return;
   if (attributes.size >= cacheEntriesPerClient(context.options, context.clients.size)) attributes.clear();
   attributes.set(lastRoute, lastAttributes!); // set with `lastRoute`
+}
+
+/** Orders the client's next append, which must follow synchronously, after its earlier publishes. */
+function orderNextPublish(client: ConnectedClient, partition: Partition): void {
+  const { lastPublishedTo } = client.session;
+  const { arrivals, cluster } = client.context.hub;
+  if (partition !== lastPublishedTo) arrivals.advance();
+  cluster.multiNode?.dataPlane.orderNext(
+    client,
+    partition,
+    client.publishes.isEmpty ? undefined : lastPublishedTo,
+  );
 }

@@ -9,10 +9,10 @@ import { REASON } from '../../reason-codes.ts';
 import { splitReplayFilter } from '../../replay.ts';
 import { storableRemainders } from '../../sessions/persistence/stored-remainders.ts';
 import type { Remainder } from '../../sessions/subscriptions/log-source.ts';
-import { awaitTurn } from '../../wire/limits/packet-turns.ts';
 import { PACKET_TYPE } from '../../wire/packets/framing.ts';
 import { encodeUnsuback } from '../../wire/packets/responses.ts';
 import { readUnsubscribe } from '../../wire/packets/unsubscribe.ts';
+import { awaitTurn } from '../pacing/packet-turns.ts';
 
 export const unsubscribeHandler: PacketHandler = {
   type: PACKET_TYPE.UNSUBSCRIBE,

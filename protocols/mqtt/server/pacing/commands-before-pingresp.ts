@@ -3,9 +3,9 @@
 // that arrives so early.
 import { withDeadline } from '../../../../storage/base/timeout.ts';
 import type { ConnectedClient } from '../../client.ts';
-import { QUEUE_WAIT_MS_MAX } from '../../delivery/dispatch/queue-before-suback.ts';
 import { DownloadWatch } from '../../wire/output/download-watch.ts';
 import { PINGRESP } from '../../wire/packets/cold-packets.ts';
+import { QUEUE_WAIT_MS_MAX } from './queue-before-suback.ts';
 
 /** After a PINGRESP that precedes some commands, the device has this long to leave, plus the time to handle the others. */
 export const LEAVE_MS = 3000;

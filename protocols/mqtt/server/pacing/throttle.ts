@@ -1,7 +1,7 @@
 // Delays a connection's PUBLISH packets for the publish rate limit and for its user's quotas.
 import type { Client, ConnectedClient } from '../../client.ts';
+import { createPublishRateLimiter, type PublishRateLimiter } from '../../sessions/publish/rate-limit.ts';
 import { PublishQuota } from './quota.ts';
-import { createPublishRateLimiter, type PublishRateLimiter } from './rate-limit.ts';
 
 export class PublishThrottle {
   readonly #client: Client;

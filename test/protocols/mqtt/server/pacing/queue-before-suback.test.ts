@@ -1,6 +1,6 @@
 // A device that wakes up, subscribes, handles whatever precedes the SUBACK, and sleeps.
 import { expect, it } from 'vitest';
-import { QUEUE_WAIT_MS_MAX } from '../../../../../protocols/mqtt/delivery/dispatch/queue-before-suback.ts';
+import { QUEUE_WAIT_MS_MAX } from '../../../../../protocols/mqtt/server/pacing/queue-before-suback.ts';
 import { nextTurn } from '../../../../../storage/base/event-loop.ts';
 import { type Connected, publish, subscribe } from '../../../../helpers/mqtt-operations.ts';
 import { untilTrue } from '../../../../helpers/wait.ts';
