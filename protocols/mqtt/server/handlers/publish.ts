@@ -25,6 +25,7 @@ import { CACHED_TOPIC_BYTES_MAX, cacheEntriesPerClient } from '../../wire/limits
 import { PACKET_TYPE } from '../../wire/packets/framing.ts';
 import { notePublishedRequest } from '../../wire/records/receipt-request.ts';
 import { encodeAttributes, patchPacketId } from '../../wire/records/record-mapping.ts';
+import { orderNextPublish } from '../pacing/next-publish.ts';
 import { authorizeFlags } from '../security/topic-access.ts';
 import { storeDelayed } from '../system/delayed-publish.ts';
 import { checkMessage, checkTopic, createTopic } from '../system/publish-checks.ts';
@@ -476,16 +477,4 @@ function switchRoute(client: ConnectedClient, route: Route): void {
   if (lastRoute === undefined || !lastRoute.isKept || attributes.has(lastRoute)) return;
   if (attributes.size >= cacheEntriesPerClient(context.options, context.clients.size)) attributes.clear();
   attributes.set(lastRoute, lastAttributes!); // set with `lastRoute`
-}
-
-/** Orders the client's next append, which must follow synchronously, after its earlier publishes. */
-function orderNextPublish(client: ConnectedClient, partition: Partition): void {
-  const { lastPublishedTo } = client.session;
-  const { arrivals, cluster } = client.context.hub;
-  if (partition !== lastPublishedTo) arrivals.advance();
-  cluster.multiNode?.dataPlane.orderNext(
-    client,
-    partition,
-    client.publishes.isEmpty ? undefined : lastPublishedTo,
-  );
 }
