@@ -103,7 +103,7 @@ const command = await build({
   write: false,
   bundle: true,
   platform: 'node',
-  target: 'node20',
+  target: 'node26',
   format: 'cjs',
   external: EXTERNAL,
   plugins: [levelBinding, moduleScopes],

@@ -17,7 +17,7 @@ const shared = {
   // Share modules within a worker: they are stateless, and loading dominates the time of short tests.
   isolate: false,
   // Transforms each version of a file once, for all suites and runs.
-  experimental: { fsModuleCache: true },
+  fsModuleCache: true,
 };
 
 export default defineConfig({
@@ -32,7 +32,7 @@ export default defineConfig({
     globalSetup: ['test/build-once.ts'],
     reporters: ['default', new CountReporter()],
     maxWorkers: 2,
-    experimental: shared.experimental,
+    fsModuleCache: true,
     sequence: { sequencer: LongestFirst },
     coverage: { include: ['{src,protocols,storage}/**/*.ts'], reporter: ['text-summary', 'html'] },
   },

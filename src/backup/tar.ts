@@ -1,5 +1,5 @@
 // Streams regular files to and from a tar archive. The library only encodes and parses; it never touches the disk.
-import { Header, Parser, Pax, type ReadEntry } from 'tar';
+import { type EntryData, Header, type ParseEvent, Parser, Pax } from 'tar';
 import type { SnapshotFile } from '../../storage/backup/index.ts';
 import { BackupError } from './format.ts';
 
@@ -19,7 +19,7 @@ export async function* writeTar(files: AsyncIterable<SnapshotFile>, nowMs: numbe
       gid: 0,
       type: 'File',
     }).encode(block);
-    if (needsPax) yield new Pax({ path, size: byteSize }).encode();
+    if (needsPax) yield Buffer.from(new Pax({ path, size: byteSize }).encode());
     yield block;
     yield* chunks;
     if (byteSize % BLOCK_BYTES > 0) yield Buffer.alloc(BLOCK_BYTES - (byteSize % BLOCK_BYTES));
@@ -33,7 +33,7 @@ export async function* readTar(
   firstPath: string,
 ): AsyncGenerator<SnapshotFile> {
   const items = parse(input, Buffer.from(`${firstPath}\0`));
-  async function* body({ size, path }: ReadEntry): AsyncGenerator<Buffer> {
+  async function* body({ size, path }: EntryData): AsyncGenerator<Buffer> {
     for (let remaining = size; remaining > 0;) {
       const { value } = await items.next();
       if (!Buffer.isBuffer(value)) throw new BackupError('damaged', `${path} is incomplete`);
@@ -49,28 +49,15 @@ export async function* readTar(
   }
 }
 
-/** Yields each entry followed by its data. Buffers only the items of one input chunk. */
+/** Yields each entry followed by its data, which is a view of an input chunk. */
 async function* parse(
   input: AsyncIterable<Uint8Array>,
   signature: Buffer,
-): AsyncGenerator<ReadEntry | Buffer> {
-  const items: (ReadEntry | Buffer)[] = [];
-  const problems: string[] = [];
-  let isComplete = false;
+): AsyncGenerator<EntryData | Buffer> {
+  const parser = new Parser({ strict: true });
   let position = 0;
-  const parser = new Parser({ strict: true, brotli: false, zstd: false });
-  parser.on('entry', (entry: ReadEntry) => {
-    items.push(entry);
-    entry.on('data', (data) => items.push(data));
-  });
-  parser.on('ignoredEntry', () => problems.push('it has an unsupported member'));
-  parser.on('error', (error: Error) => problems.push(error.message));
-  parser.on('eof', () => {
-    isComplete = true;
-  });
-  for await (const bytes of input) {
-    const chunk = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-    // This also keeps the parser from decompressing its input, which has no memory bound.
+  let hasEnded = false;
+  for await (const chunk of input) {
     const expected = signature.subarray(position, position + chunk.length);
     if (!expected.equals(chunk.subarray(0, expected.length)))
       throw new BackupError(
@@ -78,9 +65,23 @@ async function* parse(
         'the input is not a Polylog backup; if it is compressed, decompress it first',
       );
     position += chunk.length;
-    if (!isComplete) parser.write(chunk);
-    if (problems[0] !== undefined) throw new BackupError('damaged', problems[0]);
-    yield* items.splice(0);
+    parser.push(chunk);
+    for (let event = nextEvent(parser); event !== undefined; event = nextEvent(parser)) {
+      if (event.type === 'entry') yield event.entry;
+      else if (event.type === 'body')
+        yield Buffer.from(event.data.buffer, event.data.byteOffset, event.data.length);
+      else if (event.type === 'end') hasEnded = true;
+    }
   }
-  if (!isComplete) throw new BackupError('damaged', `it is truncated after ${position} bytes`);
+  // The parser ends after the first of the two zero blocks.
+  if (!hasEnded || position < parser.offset + BLOCK_BYTES)
+    throw new BackupError('damaged', `it is truncated after ${position} bytes`);
+}
+
+function nextEvent(parser: Parser): ParseEvent | undefined {
+  try {
+    return parser.next();
+  } catch (error) {
+    throw new BackupError('damaged', (error as Error).message);
+  }
 }

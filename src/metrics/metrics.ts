@@ -1,6 +1,6 @@
-// Renders `/metrics`. prom-client only formats the output and supplies process metrics; the hub's counters are plain
+// Renders `/metrics`. The Prometheus client only formats the output and supplies process metrics; the hub's counters are plain
 // numbers, which are cheaper to update.
-import { type Counter, collectDefaultMetrics, Registry } from 'prom-client';
+import { type Counter, collectDefaultMetrics, Registry } from '@prometheus-io/client';
 import type { MetricSink, TopicView } from '../../protocols/port/index.ts';
 import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
 import { inSlices } from '../../storage/base/scheduler.ts';
@@ -9,9 +9,9 @@ import { DETAILED_METRICS, METRICS, type MetricDefinition, PREFIX } from './defi
 import { collectHub, collectTopic, type MetricsTarget } from './hub-metrics.ts';
 import { type Sample, Samples } from './samples.ts';
 
-/** Effectively disables prom-client's event loop sampling. */
-const EVENT_LOOP_PRECISION_MS = 2 ** 31 - 1;
-const EVENT_LOOP_PREFIX = 'nodejs_eventloop_lag';
+/** Effectively disables the Prometheus client's event loop timers, which would wake an idle hub. */
+const EVENT_LOOP_INTERVAL_MS = 2 ** 31 - 1;
+const EVENT_LOOP_PREFIX = 'nodejs_eventloop_';
 const SAMPLES_PER_CHECK = 250;
 const HELP_AND_TYPE = /^# HELP .*\n# TYPE .*\n/;
 
@@ -51,11 +51,15 @@ export class Metrics {
   }
 }
 
-/** prom-client's default metrics, except those that `event_loop_delay_seconds` replaces. */
+/** The Prometheus client's default metrics, except those that `event_loop_delay_seconds` replaces. */
 export function processRegistry(): Registry {
   const registry = new Registry();
-  collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: EVENT_LOOP_PRECISION_MS });
-  // prom-client counts CPU time from this call, which waits for the first scrape.
+  collectDefaultMetrics({
+    register: registry,
+    eventLoopMonitoringPrecision: EVENT_LOOP_INTERVAL_MS,
+    eventLoopUtilizationTimeout: EVENT_LOOP_INTERVAL_MS,
+  });
+  // The client counts CPU time from this call, which waits for the first scrape.
   const { user, system } = process.cpuUsage();
   for (const [name, microseconds] of Object.entries({
     cpu_user: user,
@@ -96,7 +100,7 @@ async function render(
 function format(name: string, { type, help }: MetricDefinition, values: readonly Sample[]): Promise<string> {
   const registry = new Registry();
   const metric = { name: PREFIX + name, help, type, get: async () => ({ ...metric, values }) };
-  // The registry accepts any object of this shape, but its type lists only prom-client's classes.
+  // The registry accepts any object of this shape, but its type lists only the Prometheus client's classes.
   registry.registerMetric(metric as unknown as Parameters<Registry['registerMetric']>[0]);
   return registry.metrics();
 }

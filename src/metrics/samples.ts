@@ -70,7 +70,7 @@ export class Samples implements MetricSink {
   }
 }
 
-/** prom-client escapes only backslash, quote and line feed. Clients choose some label values, such as group IDs. */
+/** The Prometheus client escapes only backslash, quote and line feed. Clients choose some label values, such as group IDs. */
 function escapeLabels(labels: MetricLabels): MetricLabels {
   return Object.fromEntries(
     Object.entries(labels).map(([name, value]) => [name, escapeControlCharacters(value, '\n')]),

@@ -1,6 +1,5 @@
 // Starts a worker thread or process from the bundled command, the compiled library or the TypeScript source.
 import { type SpawnOptions, spawn } from 'node:child_process';
-import { createRequire } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Worker, type WorkerOptions } from 'node:worker_threads';
@@ -12,9 +11,7 @@ import { hasNetworkMount, RelayedProcess, type WorkerProcess } from './relayed-p
  */
 export function startWorker(entry: `${string}.worker`, options: WorkerOptions = {}): Worker {
   // A host application's flags, such as `--import` and `--input-type`, are not meant for these threads.
-  const settings = { execArgv: [], ...options };
-  const { file, script } = locate(entry);
-  return file === undefined ? new Worker(script, { ...settings, eval: true }) : new Worker(file, settings);
+  return new Worker(locate(entry), { execArgv: [], ...options });
 }
 
 /**
@@ -22,8 +19,7 @@ export function startWorker(entry: `${string}.worker`, options: WorkerOptions = 
  * are structured clones. The caller must read `stderr`.
  */
 export function startWorkerProcess(entry: `${string}.worker`, nodeFlags: readonly string[]): WorkerProcess {
-  const { file, script } = locate(entry);
-  const argv = [...nodeFlags, ...(file === undefined ? ['--eval', script] : [file])];
+  const argv = [...nodeFlags, locate(entry)];
   const options: SpawnOptions = {
     stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
     serialization: 'advanced',
@@ -35,15 +31,11 @@ export function startWorkerProcess(entry: `${string}.worker`, nodeFlags: readonl
   return new RelayedProcess(() => startWorker('storage/base/relay.worker', { workerData }));
 }
 
-function locate(entry: string): { file: string; script?: undefined } | { file?: undefined; script: string } {
+function locate(entry: string): string {
   const url = import.meta.url;
   // Jest 29 does not set `import.meta.dirname`.
   const dirname = import.meta.dirname ?? path.dirname(fileURLToPath(url));
   // In a bundle, the build replaces the URL with a plain path (esbuild.config.mjs).
-  if (path.isAbsolute(url)) return { file: path.join(dirname, `${path.basename(entry)}.cjs`) };
-  const file = path.join(dirname, '../..', entry);
-  if (url.endsWith('.js')) return { file: `${file}.js` };
-  // Node 20 does not run TypeScript, and a worker does not inherit its parent's loader.
-  const loader = JSON.stringify(createRequire(url).resolve('tsx/cjs/api'));
-  return { script: `require(${loader}).register(); require(${JSON.stringify(`${file}.ts`)});` };
+  if (path.isAbsolute(url)) return path.join(dirname, `${path.basename(entry)}.cjs`);
+  return path.join(dirname, '../..', entry + path.extname(url));
 }

@@ -1,5 +1,5 @@
 // Writes the data of a large hub directly, which is several times faster than connecting its clients.
-// Run: npx tsx test/bench/dashboard-data.ts DIRECTORY TOPICS SESSIONS
+// Run: node test/bench/dashboard-data.ts DIRECTORY TOPICS SESSIONS
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { SessionStore } from '../../protocols/mqtt/sessions/persistence/session-store.ts';

@@ -1,5 +1,4 @@
-// Measures the memory and file descriptors of idle partitions. reopen.ts compiles this file with tsc, because tsx names
-// every closure, which makes it five times larger than in the shipped build.
+// Measures the memory and file descriptors of idle partitions.
 import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -55,7 +55,7 @@ async function measureRow(name: string, durationMs: number) {
     await assertOthersServed(hub);
     const operations = await openOperations(hub);
     const script = join(import.meta.dirname, 'limits-load.ts');
-    const args = ['--import', 'tsx', script, name, JSON.stringify(hub.addresses)];
+    const args = [script, name, JSON.stringify(hub.addresses)];
     greedy = new Child(process.execPath, args, { timeoutMs: durationMs + 120_000 });
     await greedy.waitFor(/^round ended$/m, 120_000);
     const [kafka = 0, mqtt = 0, http = 0] = await Promise.all(

@@ -1,6 +1,6 @@
 // Generates the production table of docs/reference/benchmarks.md, and its chart, from `--json` files. If several files contain a
 // row, the last one wins. Without `--write`, only prints the section.
-// Run: npx tsx test/bench/measured.ts FILE … [--write]
+// Run: node test/bench/measured.ts FILE … [--write]
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -43,7 +43,7 @@ const { values, positionals } = parseArgs({
   options: { write: { type: 'boolean', default: false } },
 });
 const runs = positionals.map((file) => JSON.parse(readFileSync(file, 'utf8')) as Run);
-if (runs.length === 0) throw new Error('usage: npx tsx test/bench/measured.ts FILE … [--write]');
+if (runs.length === 0) throw new Error('usage: node test/bench/measured.ts FILE … [--write]');
 
 const rows = [
   ...new Map(runs.flatMap((run) => run.rows.map((row) => [`${row.suite}: ${row.scenario}`, row]))).values(),

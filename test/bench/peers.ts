@@ -112,7 +112,7 @@ const aedes: Peer = {
   },
   async start() {
     const program = join(import.meta.dirname, 'aedes-peer.ts');
-    const child = new Child(process.execPath, ['--import', 'tsx', program], { timeoutMs: TIMEOUT_MS });
+    const child = new Child(process.execPath, [program], { timeoutMs: TIMEOUT_MS });
     const port = Number((await child.waitFor(/listening on (\d+)/))[1]);
     return { name: 'aedes', mqttPort: port, pid: child.pid, stop: () => kill(child) };
   },
@@ -123,7 +123,7 @@ export const FLOOR = 'floor';
 /** Starts the minimal durable server of floor/floor-server.ts. */
 export async function startFloor(protocol: 'kafka' | 'mqtt', directory: string): Promise<Broker> {
   const program = join(import.meta.dirname, 'floor/floor-server.ts');
-  const argv = ['--import', 'tsx', program, protocol, join(directory, 'floor.log')];
+  const argv = [program, protocol, join(directory, 'floor.log')];
   const child = new Child(process.execPath, argv, { timeoutMs: TIMEOUT_MS });
   const port = Number((await child.waitFor(/listening on (\d+)/))[1]);
   return { name: FLOOR, kafkaPort: port, mqttPort: port, pid: child.pid, stop: () => kill(child) };

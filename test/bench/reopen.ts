@@ -1,10 +1,7 @@
 // Measures opening a store: after a clean shutdown, after SIGKILL, and with many partitions.
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { openBenchStore } from './bench-store.ts';
 import { benchPartition, CountingFileSystem, dropFromCache, logFilesIn } from './filled-store.ts';
 import type { IdlePartitions } from './idle-partitions.ts';
@@ -88,34 +85,11 @@ export async function openThousand(directory: string, first: number): Promise<nu
   return ms;
 }
 
-/** Compiles idle-partitions.ts with tsc and runs it. */
+/** Runs idle-partitions.ts in a process of its own. */
 export function measureIdlePartitions(count: number): IdlePartitions {
-  const root = fileURLToPath(new URL('../..', import.meta.url));
-  const output = mkdtempSync(join(tmpdir(), 'polylog-bench-'));
-  try {
-    const compilerOptions = {
-      noEmit: false,
-      allowImportingTsExtensions: false,
-      rewriteRelativeImportExtensions: true,
-      rootDir: root,
-      outDir: output,
-      typeRoots: [join(root, 'node_modules/@types')],
-    };
-    const include = [join(root, 'storage'), join(root, 'test/bench/idle-partitions.ts')];
-    const project = join(output, 'tsconfig.json');
-    writeFileSync(
-      project,
-      JSON.stringify({ extends: join(root, 'tsconfig.json'), compilerOptions, include }),
-    );
-    writeFileSync(join(output, 'package.json'), JSON.stringify({ type: 'module' }));
-    symlinkSync(join(root, 'node_modules'), join(output, 'node_modules'));
-    execFileSync(join(root, 'node_modules/.bin/tsc'), ['-p', project], { stdio: 'inherit' });
-    const script = join(output, 'test/bench/idle-partitions.js');
-    const stdout = execFileSync(process.execPath, [script, String(count)], {
-      stdio: ['ignore', 'pipe', 'inherit'],
-    });
-    return JSON.parse(stdout.toString()) as IdlePartitions;
-  } finally {
-    rmSync(output, { recursive: true, force: true });
-  }
+  const script = join(import.meta.dirname, 'idle-partitions.ts');
+  const stdout = execFileSync(process.execPath, [script, String(count)], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  return JSON.parse(stdout.toString()) as IdlePartitions;
 }

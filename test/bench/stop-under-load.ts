@@ -1,6 +1,6 @@
 // Measures shutdown time with 1,000 MQTT and 50 Kafka clients active on 400 topics. Then restarts the hub and reports
 // whether all acknowledged records are present and whether recovery was needed.
-// Run: npx tsx test/bench/stop-under-load.ts [--seconds N] [--mqtt N] [--kafka N] [--topics N]
+// Run: node test/bench/stop-under-load.ts [--seconds N] [--mqtt N] [--kafka N] [--topics N]
 
 import { setTimeout } from 'node:timers/promises';
 import { parseArgs } from 'node:util';

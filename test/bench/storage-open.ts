@@ -1,6 +1,6 @@
 // Measures reopening a large log after a clean stop and after SIGKILL, opening 1,000 partitions, and the memory and
 // file descriptors of idle partitions.
-// Run: npx tsx test/bench/storage-open.ts [--gib 1] [--directory DIR]
+// Run: node test/bench/storage-open.ts [--gib 1] [--directory DIR]
 import { openBenchStore } from './bench-store.ts';
 import { type BenchOptions, benchOptions, benchPartition, fill, printTargetResult } from './filled-store.ts';
 import {

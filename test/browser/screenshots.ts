@@ -1,5 +1,5 @@
 // Saves every screen in both themes and at 360 px, from a hub with simulated traffic.
-// Run after a build: npx tsx test/browser/screenshots.ts DIRECTORY [SCREEN...]
+// Run after a build: node test/browser/screenshots.ts DIRECTORY [SCREEN...]
 import { join } from 'node:path';
 import { launchChromium } from './chromium.ts';
 import { PASSWORD, Site } from './site.ts';

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { Child } from '../helpers/child.ts';
 
 const launch = (environment = {}) =>
-  new Child(process.execPath, ['--import', 'tsx', join(import.meta.dirname, 'local.ts')], {
+  new Child(process.execPath, [join(import.meta.dirname, 'local.ts')], {
     environment,
     timeoutMs: 120_000,
   });

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { Lifetime } from '../../protocols/mqtt/fleet/commands/lifetime.ts';
 import type { Cutoffs } from '../../protocols/port/hub.ts';
@@ -48,7 +48,7 @@ it('gives commands with the same stamp the lifetime of their own kind', () => {
   expect(ended).toEqual([true, true, false, false, true]);
 });
 
-it('gives each command the same answer, whichever were asked about before', () => {
+it('gives each command the same answer, whichever were asked about before', async () => {
   const stamp = fc.integer({ min: 0, max: NOW });
   const cutoff = fc.record({ stamp, lifetimeMs: fc.constant(MINUTE_MS) });
   const cutoffs = fc.record(
@@ -57,7 +57,7 @@ it('gives each command the same answer, whichever were asked about before', () =
   );
   const durationMs = fc.constantFrom(0, 10 * MINUTE_MS, 100 * MINUTE_MS);
   const settings = fc.tuple(cutoffs, durationMs, fc.option(durationMs, { nil: undefined }));
-  fc.assert(
+  await fc.assert(
     fc.property(settings, fc.array(fc.tuple(stamp, fc.boolean()), { minLength: 8 }), (given, commands) => {
       const used = lifetimeOf(...given);
       for (const command of commands)

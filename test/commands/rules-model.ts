@@ -21,7 +21,9 @@ class Rules {
   unfinished = [];
   owed = new Set();
 
-  constructor(readonly isPersistent: boolean) {}
+  constructor(isPersistent: boolean) {
+    this.isPersistent = isPersistent;
+  }
 
   after = (command) =>
     this.log.slice(this.log.indexOf(command) + 1).filter(({ topic }) => topic === command.topic);

@@ -1,5 +1,5 @@
 // Checks that the storage programs depend on every sync of the commit path and of compression:
-// `npx tsx test/crash/missing-syncs.ts [NAME]`.
+// `node test/crash/missing-syncs.ts [NAME]`.
 // Each sync in turn is replaced by a no-op, and seeds run until a program fails that passes with the sync in place.
 import type { FileSystem } from '../../storage/files/file-system.ts';
 import { runMoveProgram } from './move-program.ts';

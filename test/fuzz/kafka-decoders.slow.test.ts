@@ -71,14 +71,14 @@ test('handles an extreme integer at any byte position', { timeout: TIMEOUT_MS },
   }
 });
 
-test('handles bit flips, truncation and random bytes', () => {
+test('handles bit flips, truncation and random bytes', async () => {
   const mutation = fc.record({
     index: fc.nat(requests.length - 1),
     flips: fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 6 }),
     cut: fc.nat(),
     noise: fc.uint8Array({ maxLength: 200 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(mutation, ({ index, flips, cut, noise }) => {
       const { message, version, bytes } = requests[index]!;
       const mutated = Buffer.from(bytes);
@@ -106,7 +106,7 @@ test('a large decoded request retains at most four times its wire size', {
   const output = await run(
     process.execPath,
     // Background GC and compiler threads would distort the measurement.
-    ['--expose-gc', '--single-threaded', '--import', 'tsx', program, `${RETAINED_PER_BYTE}`],
+    ['--expose-gc', '--single-threaded', program, `${RETAINED_PER_BYTE}`],
     {
       timeoutMs: TIMEOUT_MS,
     },

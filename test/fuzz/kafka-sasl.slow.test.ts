@@ -18,8 +18,8 @@ function mutationsOf(valid: string): fc.Arbitrary<Buffer> {
     );
 }
 
-test('an accepted PLAIN message has exactly one interpretation', () => {
-  fc.assert(
+test('an accepted PLAIN message has exactly one interpretation', async () => {
+  await fc.assert(
     fc.property(mutationsOf('alice\0alice\0secret'), (message) => {
       const parsed = parsePlain(message);
       fc.pre(parsed !== undefined);
@@ -34,8 +34,8 @@ test('an accepted PLAIN message has exactly one interpretation', () => {
   );
 });
 
-test('an accepted OAUTHBEARER message yields its whole token', () => {
-  fc.assert(
+test('an accepted OAUTHBEARER message yields its whole token', async () => {
+  await fc.assert(
     fc.property(mutationsOf('n,a=alice,\x01host=h\x01auth=Bearer a.b.c\x01x=y\x01\x01'), (message) => {
       const parsed = parseOAuthBearer(message);
       fc.pre(parsed !== undefined);

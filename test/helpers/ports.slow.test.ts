@@ -15,9 +15,7 @@ test('no process can reserve a chosen port, although its owner is not listening 
   const port = await freePort();
   const module = JSON.stringify(new URL('./ports.ts', import.meta.url));
   const script = `console.log(String(await (await import(${module})).reservePort(${port})))`;
-  expect(`${await run(process.execPath, ['--import', 'tsx', '--input-type=module', '-e', script])}`).toBe(
-    'false\n',
-  );
+  expect(`${await run(process.execPath, ['--input-type=module', '-e', script])}`).toBe('false\n');
   expect(await reservePort(port)).toBe(false);
   expect(await listen(port)).toBe(port);
 });

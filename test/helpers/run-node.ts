@@ -25,6 +25,6 @@ export async function runNode(
  * change the heap between two measurements. So would concurrent compilation and the flushing of bytecode.
  */
 export async function measureHeap(script: string, ...args: string[]): Promise<string> {
-  const flags = ['--expose-gc', '--single-threaded', '--no-flush-bytecode', '--import', 'tsx'];
+  const flags = ['--expose-gc', '--single-threaded', '--no-flush-bytecode'];
   return (await promisify(execFile)(process.execPath, [...flags, script, ...args])).stdout;
 }

@@ -45,7 +45,7 @@ const programs: readonly Program[] = [
     needs: [],
     groups: true,
     start: (args) =>
-      new Child(process.execPath, ['--import', 'tsx', join(clients, 'mqtt-js.ts'), ...args], {
+      new Child(process.execPath, [join(clients, 'mqtt-js.ts'), ...args], {
         timeoutMs: TIMEOUT_MS,
       }),
   },

@@ -5,7 +5,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Child, run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { addressOf, freePort } from '../helpers/ports.ts';
@@ -26,7 +26,7 @@ export const prometheusComparison: InteropCase = {
     await loadHub(hub, name, devices);
     let samples = 0;
     await withPrometheus(devices.flat(), async (prometheus) => {
-      for (const request of fc.sample(requests(name, start), { numRuns: QUERIES, seed: 1 }))
+      for (const request of await fc.sample(requests(name, start), { numRuns: QUERIES, seed: 1 }))
         samples += compare(
           await ask(`${hub}/prometheus`, request),
           await ask(prometheus, request),

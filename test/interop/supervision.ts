@@ -29,7 +29,7 @@ const alertFiring: InteropCase = {
   },
 };
 
-/** prom-client's default metrics, some of which violate promtool's naming rules. */
+/** The Prometheus client's default metrics, some of which violate promtool's naming rules. */
 const DEFAULT_METRICS = /^(?:nodejs_|process_)/;
 
 const metrics: InteropCase = {

@@ -1,5 +1,5 @@
 // Has a release write the fixtures of a secured node, its backup and a cluster of each mode. Needs etcd.
-//   npx tsx test/release/make-deployments.ts RELEASE
+//   node test/release/make-deployments.ts RELEASE
 
 import assert from 'node:assert/strict';
 import { cpSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 // Has a built checkout of a release write its data fixtures:
-//   npx tsx test/release/make-fixtures.ts RELEASE CHECKOUT
+//   node test/release/make-fixtures.ts RELEASE CHECKOUT
 import assert from 'node:assert/strict';
 import { fork } from 'node:child_process';
 import { once } from 'node:events';

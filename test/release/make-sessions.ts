@@ -1,5 +1,5 @@
 // Has a release write the fixtures of `sessions.slow.test.ts`.
-//   npx tsx test/release/make-sessions.ts RELEASE
+//   node test/release/make-sessions.ts RELEASE
 
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';

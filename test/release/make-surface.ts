@@ -1,5 +1,5 @@
 // Writes the snapshot of documented names. Run it in a built checkout of the release, and format the result:
-//   npx tsx test/release/make-surface.ts
+//   node test/release/make-surface.ts
 import { writeFileSync } from 'node:fs';
 import { documentedNames } from './documented-names.ts';
 import { loadEntryPoints } from './entry-points.ts';

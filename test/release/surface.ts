@@ -76,7 +76,7 @@ export async function collectSurface(entryPoints: EntryPoints): Promise<Surface>
   }
 }
 
-/** The prom-client process metrics that exist on every platform and immediately after start-up. */
+/** The process metrics that exist on every platform and immediately after start-up. */
 function scrapedMetrics(text: string): NameGraph {
   const samples = text.matchAll(/^((?:polylog|process_(?:cpu|resident|start)|nodejs_heap)_\w+)(.*)$/gm);
   // The forecast exists only while the machine's disk is filling up. The defined metrics pin its name.

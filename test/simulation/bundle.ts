@@ -41,7 +41,7 @@ export async function loadSimulation(edits: SafetyRule['edits'] = []): Promise<t
     write: false,
     platform: 'node',
     format: 'cjs',
-    target: 'node20',
+    target: 'node26',
     packages: 'external',
     // An ES module's default export does not survive require().
     alias: { 'p-map': fileURLToPath(import.meta.resolve('p-map')) },

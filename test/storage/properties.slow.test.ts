@@ -1,5 +1,5 @@
 // Properties over random logs: reads, the index and lookups by time, each against a linear scan.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { OffsetIndex } from '../../storage/indexes/offset-index.ts';
 import { IndexCache } from '../../storage/indexes/row-cache.ts';
@@ -57,8 +57,8 @@ const firstAtOrAfter = (all: readonly TestRecord[], timestampMs: number): number
   all.findIndex((item) => item.timestampMs >= timestampMs);
 
 describe('any log', () => {
-  it('is read without gaps or duplicates at any size limit', () =>
-    fc.assert(
+  it('is read without gaps or duplicates at any size limit', async () =>
+    await fc.assert(
       fc.asyncProperty(
         logs,
         fc.array(fc.integer({ min: 0, max: 5000 }), { minLength: 1 }),
@@ -82,8 +82,8 @@ describe('any log', () => {
       { numRuns: 60 },
     ));
 
-  it('gives the batch that holds an offset, from any offset to any bound', () =>
-    fc.assert(
+  it('gives the batch that holds an offset, from any offset to any bound', async () =>
+    await fc.assert(
       fc.asyncProperty(logs, fc.nat(), fc.nat(), async (random, a, b) => {
         const log = await createLog(random);
         const all = random.batches.flat();
@@ -101,8 +101,8 @@ describe('any log', () => {
       { numRuns: 60 },
     ));
 
-  it('matches a linear scan in timestamp lookups', () =>
-    fc.assert(
+  it('matches a linear scan in timestamp lookups', async () =>
+    await fc.assert(
       fc.asyncProperty(
         logs,
         fc.integer({ min: -1, max: 42 }),
@@ -154,8 +154,8 @@ describe('the index', () => {
     { minLength: 1, maxLength: 600 },
   );
 
-  it('matches a linear scan by offset and time, in memory and in the database', () =>
-    fc.assert(
+  it('matches a linear scan by offset and time, in memory and in the database', async () =>
+    await fc.assert(
       fc.asyncProperty(
         batchesOfSegment,
         fc.integer({ min: 1, max: 2000 }),

@@ -46,7 +46,7 @@ export class IoThread {
     let failure: Error | undefined;
     worker.on('message', (batch: Batch<IoEvent>) => this.#receive(batch));
     worker.on('error', (error) => {
-      failure = error;
+      failure = error as Error;
     });
     worker.on('exit', (code) => {
       const error = this.#isRunning

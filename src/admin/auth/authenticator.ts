@@ -2,7 +2,7 @@
 
 import { setMaxListeners } from 'node:events';
 import type { Socket } from 'node:net';
-import { fastifyCookie } from '@fastify/cookie';
+import { parseCookie, stringifySetCookie } from 'cookie';
 import type { FastifyRequest } from 'fastify';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../../protocols/access/stale-security.ts';
 import type { AuthMechanism, Hub, Login, LoginFailure, Origin } from '../../../protocols/port/index.ts';
@@ -164,7 +164,7 @@ export class HttpAuthenticator {
   }
 
   #findSession({ headers }: FastifyRequest): Session | undefined {
-    const secret = fastifyCookie.parse(headers.cookie ?? '')[this.#cookieName];
+    const secret = parseCookie(headers.cookie ?? '')[this.#cookieName];
     const session = secret === undefined ? undefined : this.#sessions.find(secret);
     return session !== undefined && this.mechanisms.includes(session.mechanism) ? session : undefined;
   }
@@ -175,7 +175,9 @@ export class HttpAuthenticator {
   }
 
   #cookie({ protocol, headers }: FastifyRequest, value: string, lifetimeMs: number): string {
-    return fastifyCookie.serialize(this.#cookieName, value, {
+    return stringifySetCookie({
+      name: this.#cookieName,
+      value,
       // A reverse proxy may serve the API under any path, and may terminate TLS.
       path: '/',
       secure: protocol === 'https' || headers.origin?.startsWith('https:') === true,

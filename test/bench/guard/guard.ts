@@ -65,7 +65,7 @@ export async function runGuard(only: string): Promise<GuardResult[]> {
 
 function startPlain(directory: string): Child {
   const program = join(import.meta.dirname, 'plain-server.ts');
-  const args = ['--import', 'tsx', program, join(directory, 'plain.log')];
+  const args = [program, join(directory, 'plain.log')];
   return new Child(process.execPath, args, { timeoutMs: 600_000 });
 }
 

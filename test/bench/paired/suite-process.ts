@@ -33,7 +33,6 @@ export class SuiteProcess {
     this.#child = fork(server, [JSON.stringify(settings)], {
       cwd: checkout,
       env,
-      execArgv: ['--import', 'tsx'],
     });
     this.#exited = once(this.#child, 'exit').then(([code, signal]) => [
       { error: `exited with ${signal ?? code}` },

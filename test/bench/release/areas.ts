@@ -34,7 +34,7 @@ const matching = (names: readonly string[]): string =>
 
 /** Runs a benchmark's entry point, and returns the lines of its output. */
 async function benchmark(script: string, checkout: string, ...args: string[]): Promise<string[]> {
-  const argv = ['--import', 'tsx', join(import.meta.dirname, '..', script), '--checkout', checkout, ...args];
+  const argv = [join(import.meta.dirname, '..', script), '--checkout', checkout, ...args];
   return String(await run(process.execPath, argv, { timeoutMs: TIMEOUT_MS }))
     .trim()
     .split('\n');

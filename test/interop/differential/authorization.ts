@@ -1,6 +1,6 @@
 // Creates the same ACLs in Apache Kafka and in the hub, sends the same requests as many users, and compares the
 // authorization errors, the authorized operations and the resource names that each response reveals.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { startHubProcess, temporaryDirectory } from '../../helpers/hub-process.ts';
 import type { InteropCase } from '../case.ts';
 import { NO_RETENTION_CHECKS, startKafkaBroker } from '../kafka-broker.ts';
@@ -58,9 +58,9 @@ const USERS = [
     { name: `only-type-${type}`, acls: [acl(ALLOW, ALL, type)] },
     { name: `not-type-${type}`, acls: [...everywhere(ALLOW, ALL), acl(DENY, ALL, type)] },
   ]),
-  ...fc
-    .sample(fc.array(randomAcl, { minLength: 12 }), { seed: 19, numRuns: RANDOM_USERS, unbiased: true })
-    .map((acls, index) => ({ name: `random-${index}`, acls })),
+  ...(
+    await fc.sample(fc.noBias(fc.array(randomAcl, { minLength: 12 })), { seed: 19, numRuns: RANDOM_USERS })
+  ).map((acls, index) => ({ name: `random-${index}`, acls })),
 ];
 const USER_NAMES = ['admin', ...USERS.map(({ name }) => name)];
 

@@ -195,10 +195,10 @@ describe('admin', () => {
     await consumer.commit({
       offsets: [{ topic: 'administered', partition: 0, offset: 3n, leaderEpoch: -1 }],
     });
-    expect((await admin.listGroups()).get('administering')).toMatchObject({ state: 'STABLE' });
+    expect((await admin.listGroups()).get('administering')).toMatchObject({ state: 'Stable' });
     const described = (await admin.describeGroups({ groups: ['administering'] })).get('administering');
     const assignments = [...(described?.members.values() ?? [])].map((item) => item.assignments);
-    expect(described?.state).toBe('STABLE');
+    expect(described?.state).toBe('Stable');
     expect(assignments).toEqual([new Map([['administered', { topic: 'administered', partitions: [0] }]])]);
     await expect(admin.deleteGroups({ groups: ['administering'] })).rejects.toThrow();
     await consumer.close(true);

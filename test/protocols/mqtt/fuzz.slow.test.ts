@@ -1,7 +1,7 @@
 // Fuzzes the decoders and connections with random, mutated and fragmented input.
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Packet } from 'mqtt-packet';
 import mqttPacket from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
@@ -102,8 +102,8 @@ const mutated = fc
 const random = fc.uint8Array({ minLength: 1, maxLength: 80 }).map((bytes) => Buffer.from(bytes));
 
 describe('decoders', () => {
-  it('return a result or throw MqttError for any input', () => {
-    fc.assert(
+  it('return a result or throw MqttError for any input', async () => {
+    await fc.assert(
       fc.property(
         fc.oneof(random, mutated),
         fc.constantFrom<Version>(3, 4, 5),
@@ -122,8 +122,8 @@ describe('decoders', () => {
     );
   });
 
-  it('never read past the end offset', () => {
-    fc.assert(
+  it('never read past the end offset', async () => {
+    await fc.assert(
       fc.property(random, random, fc.constantFrom<Version>(4, 5), (bytes, trailing, version) => {
         const outcome = (decode: Decoder, all: Buffer) => {
           try {

@@ -228,9 +228,10 @@ describe('restore', () => {
     expect([fs.readdirSync(directory), fs.readdirSync(join(directory, 'data'))]).toEqual([['data'], []]);
   });
 
-  it('detects truncation at every block, and accepts any chunk size', async () => {
-    for (let end = 0; end < archive.length; end += 512)
-      await expect(readArchive(Readable.from([archive.subarray(0, end)]))).rejects.toThrow('truncated');
+  it('detects truncation at and within every block, and accepts any chunk size', async () => {
+    for (let block = 0; block < archive.length; block += 512)
+      for (const end of [block, block + 1, block + 511])
+        await expect(readArchive(Readable.from([archive.subarray(0, end)]))).rejects.toThrow('truncated');
     const chunks = sequence(Math.ceil(archive.length / 7)).map((at) => archive.subarray(7 * at, 7 * at + 7));
     expect((await readArchive(Readable.from(chunks))).nodeId).toBe(1);
     await succeed(root, 'restore - --verify-only', archive);

@@ -149,8 +149,8 @@ async function run(line: string): Promise<string> {
     case 'export':
     case 'touch':
       return '';
-    case 'tsx':
-      expect([words[2], existsSync(path.join(root, words[2]!))]).toEqual([words[2], true]);
+    case 'node':
+      expect([words[1], existsSync(path.join(root, words[1]!))]).toEqual([words[1], true]);
       return '';
     default:
       throw new Error(`no runner for the documented command: ${line}`);

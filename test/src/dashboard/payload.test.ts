@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { pack } from 'msgpackr';
 import { expect, it } from 'vitest';
 import { formatTime } from '../../../src/dashboard/format/numbers.ts';
@@ -10,11 +10,11 @@ const binary = (bytes: Uint8Array) => ({
   valueEncoding: 'base64' as const,
 });
 
-it('indents JSON like JSON.stringify', () => {
+it('indents JSON like JSON.stringify', async () => {
   const property = fc.property(fc.jsonValue({ maxDepth: 5 }), (value) => {
     expect(renderValue(text(JSON.stringify(value, null, '\t')), 'json')).toBe(JSON.stringify(value, null, 2));
   });
-  fc.assert(property, { seed: 1 });
+  await fc.assert(property, { seed: 1 });
 });
 
 it.each([2n ** 64n - 1n, -(2n ** 63n), 2n ** 53n + 1n])('keeps %s exact', (number) => {

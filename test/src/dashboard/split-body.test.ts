@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { splitBody } from '../../../src/dashboard/api/client.ts';
 import { charactersSearched } from '../../helpers/searched-text.ts';

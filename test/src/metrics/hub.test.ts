@@ -67,7 +67,7 @@ describe('/metrics', () => {
     expect(lines).toContain('# TYPE process_resident_memory_bytes gauge');
   });
 
-  it("omits prom-client's event loop metrics", async () => {
+  it("omits the Prometheus client's event loop metrics", async () => {
     expect((await scrape()).filter((line) => line.includes('eventloop'))).toEqual([]);
   });
 

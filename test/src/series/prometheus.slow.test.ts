@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { RE2JS } from 're2js';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { matchesFilter } from '../../../protocols/mapping/topic-filter.ts';
@@ -208,7 +208,7 @@ it.each([
   expect((await instant(query)).map(({ metric }) => `${metric.topic} ${metric.field}`)).toEqual(expected);
 });
 
-it('never scans fewer topics than a pattern matches', () => {
+it('never scans fewer topics than a pattern matches', async () => {
   const part = fc.constantFrom(
     'a',
     'b',
@@ -233,7 +233,7 @@ it('never scans fewer topics than a pattern matches', () => {
   );
   const topics = ['a', 'b', 'A', 'ab', 'a/', '/a', 'a/b', 'a/a', 'b/a', 'aa/b', 'a//b', 'a/b/a', '|'];
   let matches = 0;
-  for (const parts of fc.sample(fc.array(part, { minLength: 1, maxLength: 6 }), 3000)) {
+  for (const parts of await fc.sample(fc.array(part, { minLength: 1, maxLength: 6 }), 3000)) {
     const value = parts.join('');
     let expected: string[];
     try {

@@ -1,6 +1,6 @@
 // Compares series with a direct computation, while the log changes under the caches.
 import { closeSync, fstatSync, ftruncateSync, openSync, writeSync } from 'node:fs';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { matchesFilter } from '../../../protocols/mapping/topic-filter.ts';
 import { ScanThreads } from '../../../src/series/scan-threads.ts';

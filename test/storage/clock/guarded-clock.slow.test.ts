@@ -1,5 +1,5 @@
 // The guarded clock's rules, without I/O.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   messageAgeMs,
@@ -242,7 +242,7 @@ it('ages recent stamps on a machine that has been suspended hundreds of times', 
   expect(machine.clock.ageMs(stamp)).toBe(6 * 8 * HOUR);
 });
 
-it('never overstates an age, and lets every stamp age once the clock is right', () => {
+it('never overstates an age, and lets every stamp age once the clock is right', async () => {
   const error = fc.constantFrom<number | 'unset'>(
     0,
     0,
@@ -255,7 +255,7 @@ it('never overstates an age, and lets every stamp age once the clock is right', 
   );
   const downtime = fc.constantFrom(0, 10 * HOUR, 40 * DAY);
   const step = fc.record({ kind: fc.constantFrom('jump', 'restart', 'crash'), error, downtime });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 10 }), (steps) => {
       const machine = new Machine();
       const stamps: [stampMs: number, trueMs: number][] = [];

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { KeyHash } from '../../../storage/compaction/key-hash.ts';
 import { KeyOffsetMap, SLOT_BYTES } from '../../../storage/compaction/key-offset-map.ts';
@@ -51,8 +51,8 @@ describe('KeyHash', () => {
 });
 
 describe('KeyOffsetMap', () => {
-  it('matches a Map for arbitrary keys and offsets', () =>
-    fc.assert(
+  it('matches a Map for arbitrary keys and offsets', async () =>
+    await fc.assert(
       fc.property(
         fc.array(
           fc.tuple(

@@ -1,5 +1,5 @@
 // Checks compaction against a model, with random appends, producers, restarts and settings.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { BatchOptions } from '../../../storage/base/log-types.ts';
 import { SLOT_BYTES } from '../../../storage/compaction/key-offset-map.ts';
@@ -76,8 +76,8 @@ function latestOf(records: readonly ReadRecord[]): Map<string, ReadRecord> {
 describe('a compacted log', () => {
   it(
     'has the latest record of each key, and nothing that was not appended',
-    () =>
-      fc.assert(
+    async () =>
+      await fc.assert(
         fc.asyncProperty(programs, async ({ steps, config, mapBytes, ...options }) => {
           const disk = new CompactedDisk({ compactionMapBytes: mapBytes, ...options });
           await disk.open(config);

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { pack, unpack } from 'msgpackr';
 import { expect, it } from 'vitest';
 import { BatchCompactor } from '../../../storage/compaction/batch-compactor.ts';
@@ -50,14 +50,14 @@ function decode(bytes: Buffer, fromOffset = 0) {
   return records;
 }
 
-it("keeps each record's stamp when a read starts inside the batch, and after any compaction", () => {
+it("keeps each record's stamp when a read starts inside the batch, and after any compaction", async () => {
   const step = fc.record({
     increase: fc.constantFrom(0, 0, 0, 1),
     attributes: fc.constantFrom(...ATTRIBUTES),
     value: fc.option(fc.string()),
     isKept: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 20, size: 'max' }), (steps) => {
       let stamp = 2 ** 52;
       const records = steps.map(({ increase, attributes, value }) => {

@@ -1,5 +1,5 @@
 // BatchWriter and BatchCursor round trips, and the cursor on corrupt input.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { RecordRange } from '../../../storage/base/log-types.ts';
 import { Chunk, type ChunkOwner } from '../../../storage/cache/tail-cache.ts';
@@ -47,8 +47,8 @@ function walk(range: RecordRange): void {
 }
 
 describe('writer and cursor', () => {
-  it('round-trip arbitrary records with any chunk size', () =>
-    fc.assert(
+  it('round-trip arbitrary records with any chunk size', async () =>
+    await fc.assert(
       fc.property(records, fc.integer({ min: 1, max: 3000 }), (input, chunkBytes) => {
         const read = recordsOf(encode(input, chunkBytes));
         expect(read).toEqual(input.map((record, index) => ({ ...record, offset: 5 + index })));
@@ -110,8 +110,8 @@ describe('writer and cursor', () => {
 });
 
 describe('a cursor on corrupt bytes', () => {
-  it('terminates and throws only StorageError', () =>
-    fc.assert(
+  it('terminates and throws only StorageError', async () =>
+    await fc.assert(
       fc.property(
         records,
         fc.array(fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 })), { minLength: 1, maxLength: 6 }),

@@ -1,5 +1,5 @@
 // Model-based reads of compacted logs with missing records, missing batches and empty batches.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { RecordRange } from '../../../storage/base/log-types.ts';
 import { BatchCompactor } from '../../../storage/compaction/batch-compactor.ts';
@@ -134,8 +134,8 @@ function batchesOf(range: RecordRange): ModelBatch[] {
 }
 
 describe('any compacted log', () => {
-  it('is read without gaps or duplicates between any two offsets', () =>
-    fc.assert(
+  it('is read without gaps or duplicates between any two offsets', async () =>
+    await fc.assert(
       fc.asyncProperty(
         logs,
         fc.nat(),
@@ -168,8 +168,8 @@ describe('any compacted log', () => {
       { numRuns: 60 },
     ));
 
-  it('matches a linear scan in timestamp lookups', () =>
-    fc.assert(
+  it('matches a linear scan in timestamp lookups', async () =>
+    await fc.assert(
       fc.asyncProperty(logs, fc.integer({ min: -1, max: 250 }), async (random, timestampMs) => {
         const { log, model } = await createLog(random);
         const offsets = model.flatMap((item) => item.offsets);

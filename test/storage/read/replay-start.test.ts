@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { record, write } from '../../helpers/store-fixture.ts';
 import { AgedLog } from '../compaction/aged-log.ts';

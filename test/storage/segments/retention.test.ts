@@ -1,5 +1,5 @@
 // Retention rules, by example and against a model with a jumping wall clock.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   excessSegmentCount,

@@ -1,5 +1,5 @@
 // The bulk path for plain records must produce the same bytes as the general one.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { BatchEncoder } from '../../../../protocols/kafka/records/batch-encoder.ts';
 import { encodeBatches } from '../../../../protocols/kafka/records/record-mapping.ts';
@@ -73,8 +73,8 @@ function encode(
 const plain = (count: number) =>
   Array.from({ length: count }, () => ({ timestampMs: NOW_MS, key: null, value: bytesOf(3) }));
 
-it('encodes any mixture of records like the general path', () =>
-  fc.assert(
+it('encodes any mixture of records like the general path', async () =>
+  await fc.assert(
     fc.property(batches, fc.nat(5), fc.constantFrom(500, 20_000, 1e9), (input, fromOffset, bytesMax) => {
       const range = store(input);
       const expected = encode(new GeneralCursor(), range, fromOffset, bytesMax);

@@ -1,5 +1,5 @@
 // A producer that switches between transaction versions 1 and 2 still gets exactly-once results.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { committedRecords, decodeBatches } from '../../../crash/record-batches.ts';
 import { openKafka, type TestKafka } from '../kafka-fixture.ts';

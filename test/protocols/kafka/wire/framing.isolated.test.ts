@@ -113,7 +113,7 @@ describe('with a pool', () => {
     maxLength: 8,
   });
 
-  property.prop([sizes, fc.array(fc.nat()), fc.infiniteStream(fc.boolean())])(
+  property.prop([sizes, fc.array(fc.nat()), fc.iterator(fc.boolean())])(
     'frames survive the reuse of lent chunks and of released buffers',
     (lengths, cuts, choices) => {
       const pool = new BufferPool(1 << 20);

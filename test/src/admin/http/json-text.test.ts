@@ -1,6 +1,6 @@
 // Handling of JSON source text.
 import { test } from '@fast-check/vitest';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { jsonLine, memberTexts } from '../../../../src/admin/http/json-text.ts';
 

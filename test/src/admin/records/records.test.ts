@@ -1,6 +1,6 @@
 // Producing and reading records over HTTP.
 import { test } from '@fast-check/vitest';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type AdminFixture, openAdmin } from '../admin-fixture.ts';
 

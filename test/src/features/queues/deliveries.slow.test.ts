@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
 import type { Outcome } from '../../../../protocols/port/index.ts';
 import { Deliveries } from '../../../../src/features/queues/deliveries.ts';
@@ -149,7 +149,7 @@ const steps: fc.Arbitrary<Step>[] = [
   fc.constantFrom('writeDeadLetters', 'redrive', 'failOver').map((name) => (harness) => harness[name]()),
 ];
 
-test('every record is accepted or dead-lettered, has one holder at a time and never returns once finished', () => {
+test('every record is accepted or dead-lettered, has one holder at a time and never returns once finished', async () => {
   const program = fc.array(fc.oneof(...steps), { minLength: 40, maxLength: 120 });
   const property = fc.property(program, (chosen) => {
     const harness = new Harness();
@@ -170,7 +170,7 @@ test('every record is accepted or dead-lettered, has one holder at a time and ne
     );
     expect(unfinished).toEqual([]);
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });
 
 test('a held record stops new deliveries at the span, but not redeliveries within it', () => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { formatScramHashes, parseHashes } from '../../../../src/config/definitions/password-hashes.ts';
 import { deriveScramHash, verifyPassword } from '../../../../src/security/users/hashing.ts';
@@ -10,7 +10,7 @@ import {
 } from '../../../../src/security/users/scram.ts';
 import { MOSQUITTO_HASHES, MOSQUITTO_PASSWORD } from './fixture.ts';
 
-function fuzz(valid: string, check: (mutated: string) => void): void {
+async function fuzz(valid: string, check: (mutated: string) => void): Promise<void> {
   const insertion = fc.oneof(
     fc.constantFrom('', ...',=$:\n\r\0#0'),
     fc.string({ unit: 'binary', maxLength: 3 }),
@@ -23,7 +23,7 @@ function fuzz(valid: string, check: (mutated: string) => void): void {
   const mutations = edits.map((list) =>
     list.reduce((text, [at, cut, added]) => text.slice(0, at) + added + text.slice(at + cut), valid),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       mutations.filter((text) => text !== valid),
       (text) => void check(text),
@@ -55,9 +55,9 @@ describe('SCRAM', () => {
     expect(serverFinal(FIRST, FINAL)).toBe('v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=');
   });
 
-  test('rejects mutations of either client message', () => {
-    fuzz(FIRST, (first) => expect(serverFinal(first, FINAL)).toBeUndefined());
-    fuzz(FINAL, (final) => expect(serverFinal(FIRST, final)).toBeUndefined());
+  test('rejects mutations of either client message', async () => {
+    await fuzz(FIRST, (first) => expect(serverFinal(first, FINAL)).toBeUndefined());
+    await fuzz(FINAL, (final) => expect(serverFinal(FIRST, final)).toBeUndefined());
   });
 
   test.each([
@@ -79,7 +79,7 @@ describe('password hashes', () => {
     expect(await verifyPassword(Buffer.from('password 7'), parsed)).toBe(false);
   });
 
-  test('accepts only text that it would write', () => {
+  test('accepts only text that it would write', async () => {
     const text = formatScramHashes([hash]);
     expect(parseHashes(text)).toEqual([hash]);
     for (const invalid of [
@@ -89,7 +89,7 @@ describe('password hashes', () => {
     ]) {
       expect(parseHashes(invalid)).toBeUndefined();
     }
-    fuzz(text, (mutated) => {
+    await fuzz(text, (mutated) => {
       const parsed = parseHashes(mutated)?.filter((each) => each.kind !== 'mosquitto');
       if (parsed !== undefined) expect(formatScramHashes(parsed)).toBe(mutated);
     });
@@ -110,8 +110,8 @@ describe('Mosquitto password files', () => {
     expect(JSON.stringify(problems)).not.toContain('hunter2');
   });
 
-  test('accounts for every entry of a damaged file', () => {
-    fuzz(file, (text) => {
+  test('accounts for every entry of a damaged file', async () => {
+    await fuzz(file, (text) => {
       const { users, problems } = parseMosquittoPasswords(text);
       expect(users.length + problems.length).toBe(
         text.split('\n').filter((line) => /^\s*[^#\s]/.test(line)).length,

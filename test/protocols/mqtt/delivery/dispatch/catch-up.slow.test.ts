@@ -1,5 +1,5 @@
 // Slow subscribers use bounded memory, delay no other client, and receive every message once and in order.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { QoS } from '../../../../../protocols/mqtt/wire/packets/publish.ts';
 import { DeliveryFixture, OUTPUT_BYTES_MAX, QOS0_LAG_MAX_MS, settle } from './delivery-fixture.ts';

@@ -1,5 +1,5 @@
 // Compares deliveries with the reference model while clients subscribe, unsubscribe, acknowledge late and reconnect.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it } from 'vitest';
 import type { RawMqtt } from '../../../../helpers/raw-mqtt.ts';

@@ -1,5 +1,5 @@
 // Live delivery: which records reach which session, against a linear scan over all subscriptions.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { QoS } from '../../../../../protocols/mqtt/wire/packets/publish.ts';
 import { useWorkClock } from '../../../../helpers/work-turns.ts';

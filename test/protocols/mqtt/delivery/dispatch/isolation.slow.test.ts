@@ -1,5 +1,5 @@
 // A subscriber waits for no burst and no flush that it cannot receive.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { Bursts } from '../../../../../protocols/mqtt/delivery/dispatch/bursts.ts';
 import { CatchUp } from '../../../../../protocols/mqtt/delivery/dispatch/catch-up.ts';

@@ -1,5 +1,5 @@
 // A publisher's order across partitions, and fairness between partitions.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 import { STALL_MS } from '../../../../../protocols/mqtt/delivery/order/publish-order.ts';
 import { Semaphore } from '../../../../../storage/base/semaphore.ts';

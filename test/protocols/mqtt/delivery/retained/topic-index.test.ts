@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { RetainedEntry } from '../../../../../protocols/mqtt/delivery/retained/topic-index.ts';
 import { TopicIndex } from '../../../../../protocols/mqtt/delivery/retained/topic-index.ts';
@@ -39,12 +39,12 @@ const filterName = fc
   );
 
 describe('TopicIndex', () => {
-  it('agrees with a naive matcher after random inserts and deletes', () => {
+  it('agrees with a naive matcher after random inserts and deletes', async () => {
     const change = fc.tuple(
       topicName.filter((name) => name !== ''),
       fc.boolean(),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(change, { maxLength: 60 }),
         fc.array(filterName, { minLength: 1 }),
@@ -106,9 +106,9 @@ describe('TopicIndex', () => {
     expect(rest.sort()).toEqual([1, 3, 5, 7, 9].filter((number) => number !== first));
   });
 
-  it('returns each unchanged topic once, although branches are split and merged during the walk', () => {
+  it('returns each unchanged topic once, although branches are split and merged during the walk', async () => {
     const names = topicName.filter((name) => name !== '');
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.uniqueArray(names, { maxLength: 15 }),
         fc.array(names, { minLength: 40, maxLength: 80 }),

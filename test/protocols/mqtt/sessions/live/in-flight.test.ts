@@ -1,5 +1,5 @@
 // Compares InFlightMessages with a Map, whose insertion order is the send order.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import {
   AWAIT,
@@ -22,8 +22,8 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ act: fc.constant('proceed' as const), number: fc.nat(65_535) }) },
 );
 
-it('matches the contents and order of a Map after random operations', () => {
-  fc.assert(
+it('matches the contents and order of a Map after random operations', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 65_535 }), fc.array(step, { maxLength: 300 }), (last, steps) => {
       const inFlight = new InFlightMessages();
       const model = new Map<number, Awaiting>();

@@ -1,5 +1,5 @@
 // Random histories of sessions among enough partitions to use shared checkpoints.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it, onTestFinished } from 'vitest';
 import { type Connected, connect as connectTo, subscribe } from '../../../../helpers/mqtt-operations.ts';
 import { BASE, rule, startMappedHub } from '../../../mapping/hub-fixture.ts';
@@ -63,7 +63,7 @@ async function expectQueue({ client, queued }: Device): Promise<void> {
   await ping(client);
 }
 
-it.each(fc.sample(fc.array(STEP, { minLength: 80, maxLength: 80 }), 12).map((steps) => ({ steps })))(
+it.each((await fc.sample(fc.array(STEP, { minLength: 80, maxLength: 80 }), 12)).map((steps) => ({ steps })))(
   'delivers exactly the messages of each subscription in history %#',
   async ({ steps }) => {
     let broker = await serve();

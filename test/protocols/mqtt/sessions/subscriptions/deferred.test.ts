@@ -1,5 +1,5 @@
 // Filters that would make matching slow for everyone are matched by their own session.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { MatchCache } from '../../../../../protocols/mqtt/sessions/subscriptions/deliveries.ts';
 import {
@@ -49,13 +49,13 @@ describe('the subscription tree', () => {
     ]);
   });
 
-  it('agrees with the naive matcher while filters are deferred, replaced and removed', () => {
+  it('agrees with the naive matcher while filters are deferred, replaced and removed', async () => {
     const name = (...levels: string[]) =>
       fc.array(fc.constantFrom(...levels), { minLength: 1, maxLength: 3 }).map((chosen) => chosen.join('/'));
     const filter = fc
       .tuple(name('', 'a', '$x', '+'), fc.constantFrom('', '/#'))
       .map((parts) => parts.join(''));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uniqueArray(filter), fc.array(name('', 'a', '$x')), (filters, topics) => {
         const tree = new SubscriptionTree<Subscription<string>>();
         for (const [index, text] of filters.entries()) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
   isTopicFilter,
@@ -108,8 +108,8 @@ describe('the subscription tree', () => {
     { maxLength: 60 },
   );
 
-  it('agrees with a linear scan after random inserts and deletes', () => {
-    fc.assert(
+  it('agrees with a linear scan after random inserts and deletes', async () => {
+    await fc.assert(
       fc.property(steps, fc.array(topics, { maxLength: 20 }), (changes, names) => {
         const tree = new SubscriptionTree<Subscription<string>>();
         const all = new Map<string, Subscription<string>>();
@@ -138,8 +138,8 @@ describe('the subscription tree', () => {
     );
   });
 
-  it('matchesFilter agrees with the naive matcher', () => {
-    fc.assert(
+  it('matchesFilter agrees with the naive matcher', async () => {
+    await fc.assert(
       fc.property(
         filters,
         topics,

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Sink } from '../../../../../protocols/mqtt/wire/output/output.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../../../../protocols/mqtt/wire/output/output.ts';
@@ -122,8 +122,8 @@ describe('Output', () => {
     { maxLength: 60 },
   );
 
-  it('preserves byte order and reuses no buffer too early', () => {
-    fc.assert(
+  it('preserves byte order and reuses no buffer too early', async () => {
+    await fc.assert(
       fc.property(steps, (sequence) => {
         const { sink, output, endTurn, queue } = createOutput();
         let expected = '';

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { FRAME, findFrame, hasValidFlags } from '../../../../../protocols/mqtt/wire/packets/framing.ts';
 import { InputBuffer } from '../../../../../protocols/mqtt/wire/packets/input-buffer.ts';
@@ -92,8 +92,8 @@ describe('the input buffer', () => {
 
   const frames = fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 12 });
 
-  it('yields the same frames for any fragmentation', () => {
-    fc.assert(
+  it('yields the same frames for any fragmentation', async () => {
+    await fc.assert(
       fc.property(frames, fc.array(fc.nat(400)), (bodies, cuts) => {
         const packets = bodies.map((body) => frameOf(Buffer.from(body)));
         const stream = Buffer.concat(packets);

@@ -1,5 +1,5 @@
 // Decodes random valid packets encoded by mqtt-packet. PUBLISH is covered in publish-packet.test.ts.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Packet, UserProperties } from 'mqtt-packet';
 import mqttPacket from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
@@ -65,7 +65,7 @@ const wills = fc.record({
 });
 
 describe('decodes packets encoded by mqtt-packet', () => {
-  it('CONNECT', () => {
+  it('CONNECT', async () => {
     const connects = fc.record({
       protocolVersion: versions,
       clean: fc.boolean(),
@@ -88,7 +88,7 @@ describe('decodes packets encoded by mqtt-packet', () => {
         optional,
       ),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(connects, ({ protocolVersion, will, username, password, properties, ...rest }) => {
         // mqtt-packet cannot encode a password without a user name, although MQTT 5 allows it (section 3.1.2.9).
         const withPassword = username === undefined ? undefined : password;
@@ -137,7 +137,7 @@ describe('decodes packets encoded by mqtt-packet', () => {
     );
   });
 
-  it('SUBSCRIBE', () => {
+  it('SUBSCRIBE', async () => {
     const requests = fc.record({
       topic: filters,
       qos: fc.constantFrom<0 | 1 | 2>(0, 1, 2),
@@ -146,7 +146,7 @@ describe('decodes packets encoded by mqtt-packet', () => {
       rh: fc.constantFrom<0 | 1 | 2>(0, 1, 2),
     });
     const identifiers = fc.option(fc.integer({ min: 1, max: 268_435_455 }), { nil: undefined });
-    fc.assert(
+    await fc.assert(
       fc.property(
         versions,
         packetIds,
@@ -173,9 +173,9 @@ describe('decodes packets encoded by mqtt-packet', () => {
     );
   });
 
-  it('UNSUBSCRIBE', () => {
+  it('UNSUBSCRIBE', async () => {
     const lists = fc.array(filters, { minLength: 1, maxLength: 5 });
-    fc.assert(
+    await fc.assert(
       fc.property(
         versions,
         packetIds,
@@ -195,14 +195,14 @@ describe('decodes packets encoded by mqtt-packet', () => {
     );
   });
 
-  it('PUBACK, PUBREC, PUBREL and PUBCOMP', () => {
+  it('PUBACK, PUBREC, PUBREL and PUBCOMP', async () => {
     const publishes = [0x00, 0x10, 0x80, 0x83, 0x87, 0x90, 0x91, 0x97, 0x99];
     const kinds = fc.oneof(
       fc.record({ cmd: fc.constantFrom('puback', 'pubrec'), reasonCode: fc.constantFrom(...publishes) }),
       fc.record({ cmd: fc.constantFrom('pubrel', 'pubcomp'), reasonCode: fc.constantFrom(0x00, 0x92) }),
     );
     const properties = fc.record({ reasonString: texts, userProperties }, optional);
-    fc.assert(
+    await fc.assert(
       fc.property(versions, packetIds, kinds, properties, (version, messageId, kind, sentProperties) => {
         const packet = { ...kind, messageId, properties: omitUndefined(sentProperties) } as Packet;
         const fields = { packetId: 0, reasonCode: -1 };
@@ -215,13 +215,13 @@ describe('decodes packets encoded by mqtt-packet', () => {
     );
   });
 
-  it('DISCONNECT', () => {
+  it('DISCONNECT', async () => {
     const codes = [0x00, 0x04, 0x80, 0x81, 0x82, 0x83, 0x90, 0x93, 0x94, 0x95, 0x96, 0x97, 0x98, 0x99];
     const sentProperties = fc.record(
       { sessionExpiryInterval: uint32s, reasonString: texts, userProperties },
       optional,
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...codes), sentProperties, (reasonCode, properties) => {
         const packet = { cmd: 'disconnect', reasonCode, properties: omitUndefined(properties) } as Packet;
         const read = readFrom(packet, 5, (bytes, start, end) => readDisconnect(bytes, start, end, 5));
@@ -231,12 +231,12 @@ describe('decodes packets encoded by mqtt-packet', () => {
     );
   });
 
-  it('AUTH', () => {
+  it('AUTH', async () => {
     const sentProperties = fc.record(
       { authenticationMethod: texts, authenticationData: binaries, reasonString: texts, userProperties },
       { requiredKeys: ['authenticationMethod'] },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(0x18, 0x19), sentProperties, (reasonCode, properties) => {
         const packet = { cmd: 'auth', reasonCode, properties: omitUndefined(properties) } as Packet;
         expect(readFrom(packet, 5, (bytes, start, end) => readAuth(bytes, start, end).reasonCode)).toBe(

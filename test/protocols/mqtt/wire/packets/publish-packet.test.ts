@@ -1,5 +1,5 @@
 // The PUBLISH codec, checked against mqtt-packet.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import mqttPacket from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
 import { MqttError } from '../../../../../protocols/mqtt/errors.ts';
@@ -81,8 +81,8 @@ describe('reading PUBLISH', () => {
     { minKeys: 1, maxKeys: 4 },
   );
 
-  it('decodes random packets encoded by mqtt-packet', () => {
-    fc.assert(
+  it('decodes random packets encoded by mqtt-packet', async () => {
+    await fc.assert(
       fc.property(
         topics,
         fc.uint8Array({ maxLength: 300 }),
@@ -165,8 +165,8 @@ describe('writing PUBLISH', () => {
     payload: fc.uint8Array({ maxLength: 300 }),
   });
 
-  it('produces packets that mqtt-packet decodes', () => {
-    fc.assert(
+  it('produces packets that mqtt-packet decodes', async () => {
+    await fc.assert(
       fc.property(publishes, ({ version, qos, retain, packetId, identifiers, topic, payload }) => {
         const name = Buffer.from(topic);
         const message = {

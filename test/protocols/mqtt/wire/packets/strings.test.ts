@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { isMqttUtf8 } from '../../../../../protocols/mapping/utf8.ts';
 
@@ -18,7 +18,7 @@ function oracle(bytes: Buffer): boolean {
 }
 
 describe('MQTT strings (section 1.5.4)', () => {
-  it('must be valid UTF-8 without U+0000', () => {
+  it('must be valid UTF-8 without U+0000', async () => {
     const bytes = fc.oneof(
       fc.uint8Array({ maxLength: 12 }),
       fc
@@ -49,7 +49,7 @@ describe('MQTT strings (section 1.5.4)', () => {
         )
         .map((array) => Uint8Array.from(array)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(bytes, (array) => accepts(Buffer.from(array)) === oracle(Buffer.from(array))),
       { numRuns: 700 },
     );

@@ -1,5 +1,5 @@
 // The Kafka topic of an MQTT topic, and the source attributes of a publish.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { unpack } from 'msgpackr';
 import { describe, expect, it } from 'vitest';
 import { isReservedTopic, kafkaTopicOf } from '../../../../../protocols/mapping/default-mapping.ts';
@@ -35,8 +35,8 @@ describe('the Kafka topic of an MQTT topic', () => {
 
   const topics = fc.string({ unit: 'grapheme', minLength: 1, maxLength: 300 });
 
-  it('is always valid and never internal', () => {
-    fc.assert(
+  it('is always valid and never internal', async () => {
+    await fc.assert(
       fc.property(topics, (mqttTopic) => {
         const name = kafkaTopicOf(mqttTopic);
         const isLegal = /^[A-Za-z0-9._-]{1,249}$/.test(name) && name !== '.' && name !== '..';
@@ -45,10 +45,10 @@ describe('the Kafka topic of an MQTT topic', () => {
     );
   });
 
-  it('is distinct for distinct escaped levels', () => {
+  it('is distinct for distinct escaped levels', async () => {
     const levels = fc.string({ unit: 'grapheme', minLength: 1, maxLength: 40 });
     const needsEscaping = (level: string) => !level.includes('/') && !/^[A-Za-z0-9._-]*$/.test(level);
-    fc.assert(
+    await fc.assert(
       fc.property(levels.filter(needsEscaping), levels.filter(needsEscaping), (left, right) =>
         left === right ? true : kafkaTopicOf(left) !== kafkaTopicOf(right),
       ),

@@ -1,5 +1,5 @@
 // Patterns that RE2 cannot match.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import * as z from 'zod';
 import { search } from '../../../../../src/features/schemas/formats/json/backtracking.ts';
@@ -85,7 +85,7 @@ it('proves a schema with an unchanged lookaround compatible', () => {
   expect(withLength(9).incompatibilities(parse('{"enum":["a"]}'))).toHaveLength(1);
 });
 
-it('agrees with V8 on generated patterns', () => {
+it('agrees with V8 on generated patterns', async () => {
   const { pattern } = fc.letrec<Record<'pattern' | 'term' | 'atom', string>>((tie) => ({
     pattern: fc
       .array(fc.array(tie('term'), { maxLength: 3 }), { minLength: 1, maxLength: 2 })
@@ -109,7 +109,7 @@ it('agrees with V8 on generated patterns', () => {
   const texts = fc.array(fc.string({ unit: fc.constantFrom('a', 'b', ' ', 'é', '\n'), maxLength: 6 }), {
     minLength: 8,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(pattern, texts, (body, samples) => {
       // The empty groups make every backreference valid.
       const source = `(?:${body})()()`;
