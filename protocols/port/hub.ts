@@ -102,7 +102,7 @@ export interface CommandCutoffs {
   readonly current: Cutoffs;
   /** Stores a higher cutoff, unless only an unconfirmed jump of the clock has made the stamp that old. Never rejects. */
   raise(kind: CutoffKind, stamp: number, lifetimeMs: number): Promise<void>;
-  /** Stores the stamp from which the default lifetime applies, once and as soon as all nodes know it. Never rejects. */
+  /** Stores the stamp from which the default lifetime applies, unless one is stored. Never rejects. */
   noteUpgrade(): Promise<void>;
 }
 

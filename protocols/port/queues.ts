@@ -185,17 +185,16 @@ export interface QueueSummary {
   readonly waiting: number;
   /** Records that were given up without a dead-letter topic, and can be redriven. */
   readonly givenUp: number;
-  /** Records lost to retention or a limit since the last dismissal. Absent until the cluster is upgraded. */
-  readonly lost?: number;
-  /** Dead letters that were neither redriven nor dismissed. Absent like `lost`. */
-  readonly deadLetters?: number;
+  /** Records lost to retention or a limit since the last dismissal. */
+  readonly lost: number;
+  /** Dead letters that were neither redriven nor dismissed. */
+  readonly deadLetters: number;
   readonly oldestTimestampMs: number | null;
   readonly kafkaMembers: number;
   readonly mqttMembers: number;
   readonly deadLetterTopic: string | null;
   readonly counts: Readonly<QueueCounts>;
-  /** Absent like `lost`. */
-  readonly countsSinceMs?: number;
+  readonly countsSinceMs: number;
   /** Why the queue cannot make progress, if so. */
   readonly problem: string | null;
 }

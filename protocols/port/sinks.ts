@@ -124,10 +124,10 @@ export interface SinkView {
   readonly lost: number;
   readonly looped: number;
   readonly held: number;
-  readonly givenUp?: number | undefined;
-  readonly undismissed?: SinkLosses | undefined;
-  readonly unmatchedTopics?: string[] | undefined;
-  readonly countsSinceMs?: number | undefined;
+  readonly givenUp: number;
+  readonly undismissed: SinkLosses;
+  readonly unmatchedTopics: string[];
+  readonly countsSinceMs: number;
   readonly failures: number;
   readonly lastError: { readonly message: string; readonly atMs: number } | null;
   readonly lastRejection: SinkRejection | null;

@@ -17,8 +17,6 @@ type Cutoff = NonNullable<Cutoffs['all']>;
 interface Host {
   readonly clock: Clock;
   readonly arrivals: Arrivals;
-  /** Whether every node obeys the cutoffs other than `all`. */
-  isUpgraded(): boolean;
 }
 
 export class StoredCommandCutoffs implements CommandCutoffs {
@@ -52,8 +50,7 @@ export class StoredCommandCutoffs implements CommandCutoffs {
     const isDue = () => stamp > (this.current[kind]?.stamp ?? 0);
     // Callers share a failure, or each would wait for the timeouts of all earlier ones while etcd is down.
     while (isDue() && this.#storing !== undefined) if (!(await this.#storing)) return;
-    if (!isDue() || !this.#isAgeConfirmed(stamp, lifetimeMs) || (kind !== 'all' && !this.#host!.isUpgraded()))
-      return;
+    if (!isDue() || !this.#isAgeConfirmed(stamp, lifetimeMs)) return;
     this.#storing = this.#store(kind, { stamp, lifetimeMs }, isDue).finally(() => {
       this.#storing = undefined;
     });
@@ -62,7 +59,7 @@ export class StoredCommandCutoffs implements CommandCutoffs {
 
   async noteUpgrade(): Promise<void> {
     const isDue = () => this.#host !== undefined && this.current.upgrade === undefined;
-    if (isDue() && this.#host!.isUpgraded()) {
+    if (isDue()) {
       this.#upgradeStamp ??= this.#host!.arrivals.next();
       await this.#store('upgrade', { stamp: this.#upgradeStamp, lifetimeMs: 0 }, isDue);
     }
@@ -84,12 +81,7 @@ export class StoredCommandCutoffs implements CommandCutoffs {
   }
 
   async #store(kind: keyof Cutoffs, cutoff: Cutoff, isDue: () => boolean): Promise<boolean> {
-    const plan = () => {
-      const changes = new Map<string, Cutoff>();
-      // Release 0.10.0 cannot add its only entry beside others.
-      if (this.current.all === undefined) changes.set(KEYS.all, { stamp: 0, lifetimeMs: 0 });
-      return isDue() ? changes.set(KEYS[kind], cutoff) : new Map();
-    };
+    const plan = () => new Map(isDue() ? [[KEYS[kind], cutoff]] : []);
     for (let attempt = 0; attempt < ATTEMPTS_MAX && isDue(); attempt++) {
       const failure = await this.#stored?.update(plan).catch(() => undefined);
       if (failure?.error !== 'conflict') break;

@@ -1,7 +1,6 @@
 // Implements `Hub`, the interface that the protocol front ends use, on the local stores. The hub owns the log tailers
 // and state tables; the broker owns the stores.
 
-import { allowsFeature } from '../../protocols/cluster/feature-level.ts';
 import { HubMapping } from '../../protocols/mapping/hub-mapping.ts';
 import { Mappings } from '../../protocols/mapping/mappings.ts';
 import { REDIRECTS_PREFIX } from '../../protocols/mapping/redirects.ts';
@@ -436,8 +435,7 @@ export class LocalHub implements Hub {
   /** @throws StorageError */
   async openCommandState(metaStore: MetaStore): Promise<void> {
     const { clock, arrivals } = this;
-    const isUpgraded = () => allowsFeature(this.cluster, 'kept-lifetime');
-    await this.commandCutoffs.open(metaStore, { clock, arrivals, isUpgraded });
+    await this.commandCutoffs.open(metaStore, { clock, arrivals });
     await this.erasures.open(metaStore);
   }
 

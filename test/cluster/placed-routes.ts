@@ -87,7 +87,6 @@ export async function checkPlacedRoutes(
           // The cluster has nothing that would fill these lists.
           if (operation === 'listSinkGivenUp' || operation === 'listDelayedMessages') return;
           if (operation === 'listValidatedTopics') return;
-          // A 0.10.0 node omits this field unless the call asks for it.
           if (operation === 'listGroups')
             for (const group of body.items!) expect(group).toHaveProperty('lag');
           // A new operation lacks the items of the nodes that do not have it.

@@ -3,7 +3,7 @@ import type { IConnectPacket } from 'mqtt-packet';
 import { describe, expect, test } from 'vitest';
 import { crashImageOf, expectCommands, POLL, startFleet } from '../end-to-end/added-fleet.ts';
 import { type Connected, publish, subscribe } from '../helpers/mqtt-operations.ts';
-import { newDirectory, spyOn } from '../src/backup/points/fixture.ts';
+import { newDirectory } from '../src/backup/points/fixture.ts';
 import { request, useFleet } from './site.ts';
 
 const EMPTY_ID = { clientId: '', clean: true };
@@ -121,22 +121,6 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
     await expectCommands(lamp, 'on');
     await fleet.expectReceipts('lamp', 'on acknowledged');
   });
-
-  if (nodeCount > 1)
-    test('the queue stays untouched until the cluster is upgraded', async () => {
-      await fleet.add('early');
-      await fleet.command('early', 'waited');
-      const levels = [1, 2, 3].map(() =>
-        spyOn(fleet.broker.hub.cluster.multiNode!, 'featureLevel').mockReturnValue(9),
-      );
-      const device = await listen('early', 'commands/early');
-      await fleet.command('early', 'live');
-      await expectCommands(device, 'live');
-      await fleet.expectReceipts('early', 'live acknowledged');
-      await pollDevice('early').toMatchObject({ neverConnected: true, queued: 2 });
-      for (const level of levels) level.mockRestore();
-      await expectCommands(await listen('early', 'commands/early'), 'waited', 'live');
-    });
 
   test('a publisher with the login neither takes the queue nor displaces its holder', async () => {
     await fleet.add('meter');

@@ -1,6 +1,6 @@
 // What a device's password change or removal leaves behind, and who gets it.
 import { pbkdf2Sync } from 'node:crypto';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { inProcessPrincipal } from '../../protocols/access/principals.ts';
 import type { ScramMechanism } from '../../protocols/port/index.ts';
 import type { Broker } from '../../src/lifecycle/running-broker.ts';
@@ -360,20 +360,6 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
       expect((await polylog(`devices add cli-${option} --${option} --host hub`)).exitCode).toBe(0);
       expect(rulesOf(`cli-${option}`)).toHaveLength(ruleCount);
     });
-
-    if (nodeCount > 1)
-      test('cannot start with nothing while an older node would replay its history', async () => {
-        for (const { hub } of brokers()) {
-          const level = vi.spyOn(hub.cluster.multiNode!, 'featureLevel').mockReturnValue(9);
-          onTestFinished(() => level.mockRestore());
-        }
-        expect(
-          await post('device-logins:add', { devices: [{ name: 'early' }], leftovers: 'delete' }),
-        ).toMatchObject({
-          status: 409,
-          error: { message: expect.stringContaining('cluster upgrade') },
-        });
-      });
 
     test('needs no choice if only its status is left, which the removal has cleared', async () => {
       await change('add', 'quiet');

@@ -1,7 +1,6 @@
 // Chooses the maximum QoS of each connection. Some hosted brokers disconnect at QoS 2 without announcing a maximum, so
 // only a hub gets QoS 2 by default, and a broker that never answers it gets QoS 1.
 import type { IConnackPacket } from 'mqtt-packet';
-import { allowsFeature } from '../../cluster/feature-level.ts';
 import type { BridgeOptions, Hub } from '../../port/index.ts';
 import { REFUSALS_PROPERTY } from '../reason-codes.ts';
 import type { QoS } from '../wire/packets/publish.ts';
@@ -37,8 +36,7 @@ export class RemoteQos {
     const { cleanSession, qos = isHub(properties) && !cleanSession ? 2 : 1 } = this.#bridge;
     const supported = this.#failures < FAILURES_MAX ? (properties.maximumQoS ?? 2) : 1;
     // A broker may deliver a message only at PUBREL, so a session that ends with its connection could lose it.
-    const isLasting = properties.sessionExpiryInterval !== 0;
-    const allowed = isLasting && allowsFeature(this.#hub.cluster, 'bridge-qos-2') ? 2 : 1;
+    const allowed = properties.sessionExpiryInterval === 0 ? 1 : 2;
     this.max = Math.min(qos, supported, allowed, properties.maximumQoS ?? 2) as QoS;
     this.limit = this.max < qos ? this.max : undefined;
     this.acceptsReleases = this.max === 2 || (sessionPresent && supported === 2);

@@ -23,6 +23,6 @@ export function mergeDevices(
   const totals = { ...pages[0]!.totals };
   for (const name of Object.keys(totals) as (keyof typeof totals)[])
     totals[name] = pages.reduce((sum, other) => sum + (other.totals[name] ?? 0), 0);
-  const transient = pages.reduce((sum, other) => sum + (other.transient ?? 0), 0);
+  const transient = pages.reduce((sum, other) => sum + other.transient, 0);
   return { ...page, totals, transient, partial: pages.some(({ partial }) => partial) };
 }

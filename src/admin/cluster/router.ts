@@ -76,15 +76,8 @@ export class ClusterRouter {
     if (!this.#handlers.has(operationId))
       this.#handlers.set(operationId, route.handler as unknown as Handler);
     route.handler = ({ principal, params, query, body }, reply) => {
-      const call = {
-        operationId,
-        principal,
-        params,
-        // Without this parameter, a 0.10.0 node omits fields from its reply.
-        query: { ...(query as object), details: 'true' },
-        body,
-        isSecured: this.#target.hub.access.enforced,
-      };
+      const isSecured = this.#target.hub.access.enforced;
+      const call = { operationId, principal, params, query, body, isSecured };
       return 'merge' in placement ? this.#gather(call, placement) : this.#sendToOwner(call, reply);
     };
   }

@@ -3,7 +3,6 @@ import * as z from 'zod';
 import { customerNameProblem } from '../../../protocols/access/customers.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { refreshAllNodes } from '../http/nodes.ts';
-import { requireFeature } from '../http/require-feature.ts';
 import { errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { batchRoute, namesSchema, requireLogins } from '../security/device-logins.ts';
@@ -41,7 +40,6 @@ export function customerRoutes(server: HttpServer, target: AdminTarget): void {
     ),
     handler: async ({ principal: actor, body }) => {
       const { customers } = requireLogins(target);
-      requireFeature(hub, 'customers', 'assigning a device');
       const results = await assignDevices(target, customers, {
         actor,
         names: body.devices.map(({ name }) => name),

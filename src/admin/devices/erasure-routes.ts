@@ -8,7 +8,6 @@ import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { refreshMetadata } from '../http/nodes.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
-import { requireFeature } from '../http/require-feature.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireSuccess } from '../security/errors.ts';
@@ -134,7 +133,6 @@ export async function startErasure(
 /** @throws AdminError unless every name is exactly that of one known device */
 export async function requireErasable(target: AdminTarget, names: readonly string[]): Promise<void> {
   const { hub } = target;
-  requireFeature(hub, 'erasure', 'erasing a device');
   const reserved = reservedNames(hub.settings);
   const invalid = names.find((name) => /^[@$]|[/+#%\p{Cc}]/u.test(name) || reserved.has(name));
   if (invalid !== undefined)

@@ -512,7 +512,7 @@ async function* bridges({ target: { hub, messaging } }: CheckContext): AsyncGene
 async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> {
   const link = pageLink('sinks');
   for (const sink of target.sinks?.list() ?? []) {
-    const { name, state, error: reason, lag, givenUp = 0, unmatchedTopics = [] } = sink;
+    const { name, state, error: reason, lag, givenUp, unmatchedTopics } = sink;
     if (state === 'retrying' || (state === 'waiting' && !(await target.sinks!.mayRunElsewhere(name))))
       yield error('sink-down', `sink "${name}" is not copying: ${reason}`, link);
     if (state === 'paused')
@@ -527,7 +527,7 @@ async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> {
         `sink "${name}" finds no topic for "${unmatchedTopics[0]}"${unmatchedTopics.length > 1 ? ` and ${unmatchedTopics.length - 1} more` : ''}. Check the spelling, or create the topic`,
         link,
       );
-    const { lost = 0, deadLetters = 0 } = sink.undismissed ?? {};
+    const { lost, deadLetters } = sink.undismissed;
     const counts = [
       deadLetters > 0 && `${deadLetters} dead-lettered`,
       givenUp > 0 && `${givenUp} rejected, which "polylog sinks redrive ${name}" sends again`,

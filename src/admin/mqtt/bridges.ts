@@ -185,8 +185,7 @@ function* notesOf(view: BridgeView, qosLimit: number | undefined): Generator<str
     yield `Takeovers by a client with the same ID in the last ten minutes: ${view.takeovers}`;
   if (view.droppedOffline)
     yield `QoS 0 messages dropped during outages: ${view.droppedOffline}. store_and_forward = true queues them`;
-  if (qosLimit !== undefined)
-    yield `Limited to QoS ${qosLimit} by the remote broker, or by a pending cluster upgrade`;
+  if (qosLimit !== undefined) yield `Limited to QoS ${qosLimit} by the remote broker`;
   if (retrying) yield `Resending singly after "${retrying.topic}" failed: ${retrying.reason}`;
   if (throttledRate !== undefined) yield `Throttled to ${throttledRate} messages per second`;
   if (lastRefusal)

@@ -81,8 +81,7 @@ export const devicePageSchema = z
         denied: count,
       })
       .meta({ description: 'All devices by state and warning, whatever the filters.' }),
-    // A node of 0.10.0 merges `totals`, and would refuse a new field there.
-    transient: count.optional().meta({
+    transient: count.meta({
       description:
         'Departed clients that were not added, have no session and never published. Not in `totals`.',
     }),

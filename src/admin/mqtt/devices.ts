@@ -1,6 +1,5 @@
 // Routes that list and describe MQTT devices.
 import * as z from 'zod';
-import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import type {
   DeviceConnection,
@@ -165,8 +164,7 @@ function toDeviceItem(view: DeviceView, { hub }: AdminTarget): DeviceItem {
     connected,
     persistent,
     ...(view.addedAtMs !== undefined && { addedAtMs: view.addedAtMs, neverConnected: view.neverConnected }),
-    ...(view.removedAtMs !== undefined &&
-      allowsFeature(hub.cluster, 'former-devices') && { removedAtMs: view.removedAtMs }),
+    ...(view.removedAtMs !== undefined && { removedAtMs: view.removedAtMs }),
     ...(customer !== undefined && { customer }),
     ...toConnectionItem(view),
     lastSeenMs: view.lastSeenMs ?? null,

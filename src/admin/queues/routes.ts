@@ -6,7 +6,6 @@ import { requireAccess } from '../http/access.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { encodeCursor, invalidCursorError, nameQuery, pageQuery, paginate } from '../http/paging.ts';
-import { requireFeature } from '../http/require-feature.ts';
 import { errorResponses, integerQuery } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import {
@@ -229,7 +228,6 @@ export function queueRoutes(server: HttpServer, { hub }: AdminTarget): void {
     },
     handler: async ({ principal, params: { queue }, body }) => {
       requireAccess(hub.access, principal, 'delete', 'group', queue);
-      requireFeature(hub, 'failure-details', 'dismissing single records');
       return unwrap(await hub.queues.ask('dismiss', queue, { only: body }));
     },
   });

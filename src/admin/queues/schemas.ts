@@ -25,13 +25,13 @@ const summary = z
     givenUp: count.meta({
       description: 'Records that were given up without a dead-letter topic, and can be sent back.',
     }),
-    lost: count.optional().meta({
+    lost: count.meta({
       description:
-        'Unfinished or given-up records that were lost to retention or a limit, until they are dismissed. Offsets that were not examined count as records. Absent until the cluster is upgraded.',
+        'Unfinished or given-up records that were lost to retention or a limit, until they are dismissed. Offsets that were not examined count as records.',
     }),
-    deadLetters: count.optional().meta({
+    deadLetters: count.meta({
       description:
-        'Dead letters that were neither sent back nor dismissed. Successive requests count a long backlog in steps. Absent until the cluster is upgraded.',
+        'Dead letters that were neither sent back nor dismissed. Successive requests count a long backlog in steps.',
     }),
     kafkaMembers: count,
     mqttMembers: count,
@@ -47,9 +47,7 @@ const summary = z
         forgotten: count.meta({ description: 'Given-up records that were lost to a limit or to retention.' }),
       })
       .meta({ description: 'Since the coordinator loaded the queue.' }),
-    countsSinceMs: milliseconds
-      .optional()
-      .meta({ description: 'When `counts` started. Absent until the cluster is upgraded.' }),
+    countsSinceMs: milliseconds.meta({ description: 'When `counts` started.' }),
     problem: z.string().nullable().meta({ description: 'Why the queue cannot make progress.' }),
     warning: z.string().nullable().meta({ description: 'A likely mistake in the setup of the queue.' }),
   })

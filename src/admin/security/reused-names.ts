@@ -1,5 +1,4 @@
 // Adds devices, and deals with what an earlier device of the same name has left behind.
-import { allowsFeature, UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type {
   DeviceLogins,
   DeviceOutcome,
@@ -32,8 +31,6 @@ export async function addWithLeftovers(
   logins: DeviceLogins,
   { actor, devices, choice, onRefused }: Addition,
 ): Promise<DeviceOutcome[]> {
-  if (choice === 'delete' && !allowsFeature(hub.cluster, 'former-devices'))
-    throw new AdminError('conflict', `To start a device with nothing, first ${UPGRADE_ADVICE}.`);
   const outcomes = requireSuccess(await logins.add(actor, devices, choice === 'keep' ? 'same' : undefined));
   const reused = devices.filter((_, index) => outcomes[index] === 'has-leftovers');
   if (reused.length === 0) return outcomes;

@@ -4,12 +4,11 @@ import { isIP } from 'node:net';
 import * as z from 'zod';
 import { createRuleCheck } from '../../../protocols/access/new-rules.ts';
 import type { AccessDecision, AccessRuleView, Hub, Principal } from '../../../protocols/port/index.ts';
-import { hasDeviceLevel, RULE_OPERATIONS } from '../../config/definitions/access-rule.ts';
+import { RULE_OPERATIONS } from '../../config/definitions/access-rule.ts';
 import { isReservedTopicName } from '../../config/definitions/topic-names.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
-import { requireFeature } from '../http/require-feature.ts';
 import { errorResponses, sourceSchema } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { CHANGE_ERRORS, requireSuccess } from './errors.ts';
@@ -120,7 +119,6 @@ export function ruleRoutes(server: HttpServer, { hub }: AdminTarget): void {
       response: { 201: addedRulesSchema, ...errorResponses },
     },
     handler: async ({ principal, body }, reply) => {
-      if (body.rules.some(hasDeviceLevel)) requireFeature(hub, 'customers', 'a rule with {device}');
       const mistakes = body.rules.map(createRuleCheck(hub, body.force));
       for (const [index, ofRule] of mistakes.entries()) {
         const refused = ofRule.find(({ isRefused }) => isRefused);

@@ -1,6 +1,5 @@
 // Routes that list, test, pause, reset, release and delete sinks.
 import * as z from 'zod';
-import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type { SinkPosition } from '../../../protocols/port/index.ts';
 import { cursorResetBody, cursorResetResult, resetCursors, selectTopics } from '../groups/cursor-reset.ts';
 import { RESET_BODY_BYTES_MAX } from '../groups/reset-target.ts';
@@ -8,7 +7,6 @@ import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
-import { requireFeature } from '../http/require-feature.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
@@ -48,16 +46,16 @@ const sinkSchema = z
     held: count.meta({
       description: 'Rejected records that wait for the target to accept another.',
     }),
-    givenUp: count.optional().meta({
+    givenUp: count.meta({
       description: 'Skipped records that can be sent again.',
     }),
-    undismissed: z.strictObject({ lost: count, deadLetters: count }).optional().meta({
+    undismissed: z.strictObject({ lost: count, deadLetters: count }).meta({
       description: 'Counts that are stored, and listed as a problem, until they are dismissed.',
     }),
-    unmatchedTopics: z.array(z.string()).optional().meta({
+    unmatchedTopics: z.array(z.string()).meta({
       description: 'The names and prefixes in `topics` that select no topic.',
     }),
-    countsSinceMs: count.optional().meta({ description: 'When the counters started.' }),
+    countsSinceMs: count.meta({ description: 'When the counters started.' }),
     failures: count.meta({ description: 'Failed attempts, which are retried.' }),
     lastError: z.strictObject({ message: z.string(), atMs: count }).nullable(),
     lastRejection: z
@@ -67,8 +65,7 @@ const sinkSchema = z
   })
   .meta({
     id: 'Sink',
-    description:
-      "A sink. The counters are those of its node, since that node's start. Optional fields are absent until the cluster is upgraded.",
+    description: "A sink. The counters are those of its node, since that node's start.",
     examples: [
       {
         name: 'warehouse',
@@ -88,6 +85,9 @@ const sinkSchema = z
         looped: 0,
         held: 0,
         givenUp: 0,
+        undismissed: { lost: 0, deadLetters: 0 },
+        unmatchedTopics: [],
+        countsSinceMs: 1_790_000_000_000,
         failures: 0,
         lastError: null,
         lastRejection: null,
@@ -195,22 +195,14 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     },
     handler: ({ principal, query }) => {
       requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
-      const items = (target.sinks?.list() ?? []).map(
-        ({ givenUp, undismissed, unmatchedTopics, countsSinceMs, lastRejection, ...sink }) => ({
-          ...sink,
-          ...(allowsFeature(hub.cluster, 'lasting-losses') && { givenUp }),
-          ...(allowsFeature(hub.cluster, 'failure-details') && {
-            undismissed,
-            unmatchedTopics,
-            countsSinceMs,
-          }),
-          // The target's reason can quote the record.
-          lastRejection:
-            lastRejection && hub.access.allows(principal, 'read', 'topic', lastRejection.topic)
-              ? lastRejection
-              : null,
-        }),
-      );
+      const items = (target.sinks?.list() ?? []).map(({ lastRejection, ...sink }) => ({
+        ...sink,
+        // The target's reason can quote the record.
+        lastRejection:
+          lastRejection && hub.access.allows(principal, 'read', 'topic', lastRejection.topic)
+            ? lastRejection
+            : null,
+      }));
       return paginate(items, ({ name }) => name, query);
     },
   });
@@ -248,7 +240,6 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
         requireAccess(hub.access, principal, 'alter-configs', 'cluster', hub.cluster.clusterId);
         if (!target.sinks?.list().some((sink) => sink.name === name)) throw unknownSink(name);
         const isPaused = verb === 'pause';
-        if (isPaused) requireFeature(hub, 'sink-pause', 'pausing a sink');
         const problem = await target.sinks.setPaused(name, isPaused);
         if (problem !== undefined) throw new AdminError('not_ready', problem, { hint: 'retry' });
         return { name, isPaused };

@@ -15,7 +15,6 @@ import { Coordinator, creatorOf } from './coordinator.ts';
 import { queueError, UNAVAILABLE, unknownQueue } from './errors.ts';
 import { NAME_BYTES_MAX, STATE_TOPIC, WAIT_MS_MAX } from './limits.ts';
 import type { Ask, Methods, Reply, Request } from './messages.ts';
-import { CURRENT_VIEWS, fromPeerView, toPeerView, type ViewVersion } from './peer-views.ts';
 import { changeOverrides, describeSettings } from './settings.ts';
 import { LocalWorker } from './worker.ts';
 
@@ -30,13 +29,14 @@ export interface Providers {
   isConsumerGroup: ((id: string) => boolean) | undefined;
 }
 
-interface Envelope extends ViewVersion {
+/** A 0.11.0 node omits fields from its views unless the request has this flag. */
+const CURRENT_VIEWS = { knowsRetries: true };
+
+interface Envelope {
   readonly method: keyof Methods;
   readonly queue: string;
   readonly request: Request<keyof Methods>;
 }
-
-const isView = (reply: object): reply is QueueSummary => 'counts' in reply;
 
 export class Router {
   readonly #hub: Hub;
@@ -53,13 +53,10 @@ export class Router {
     const peers = hub.cluster.multiNode?.peers;
     if (peers === undefined) return;
     this.#stopServing.push(
-      peers.handle('queue.request', async ({ method, queue, request, ...version }: Envelope, from) => {
-        const reply = await (await this.open())?.serve(method, queue, request, from);
-        return reply !== undefined && isView(reply) ? toPeerView(reply, version) : reply;
-      }),
-      peers.handle('queue.list', async (version: ViewVersion) =>
-        (await (await this.open())?.list())?.map((view) => toPeerView(view, version)),
+      peers.handle('queue.request', async ({ method, queue, request }: Envelope, from) =>
+        (await this.open())?.serve(method, queue, request, from),
       ),
+      peers.handle('queue.list', async () => (await this.open())?.list()),
       peers.handle('queue.is-consumer-group', (id: string) => providers.isConsumerGroup?.(id) === true),
     );
   }
@@ -118,7 +115,7 @@ export class Router {
       () => ({ method, queue, request, ...CURRENT_VIEWS }),
       waitMs + REQUEST_TIMEOUT_MS,
     );
-    return reply && isView(reply) ? fromPeerView(reply) : (reply ?? UNAVAILABLE);
+    return reply ?? UNAVAILABLE;
   }
 
   /** Answers a request that needs no state topic, so that the topic is created only to store something. */
@@ -175,7 +172,7 @@ export class Router {
           CURRENT_VIEWS,
           REQUEST_TIMEOUT_MS,
         );
-        return result.failed === undefined ? result.reply?.map(fromPeerView) : undefined;
+        return result.failed === undefined ? result.reply : undefined;
       }),
     );
   }

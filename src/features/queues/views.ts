@@ -1,5 +1,4 @@
 // A queue as the admin interfaces and the metrics show it.
-import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type {
   FailedRecord,
   GivenUpQuery,
@@ -41,11 +40,9 @@ export function summarize(dispatcher: Dispatcher): QueueSummary {
     inFlight,
     waiting,
     givenUp,
-    ...(allowsFeature(queue.hub.cluster, 'lasting-losses') && { lost }),
-    ...(allowsFeature(queue.hub.cluster, 'failure-details') && {
-      deadLetters: dispatcher.waitingLetters.count,
-      countsSinceMs: queue.countsSinceMs,
-    }),
+    lost,
+    deadLetters: dispatcher.waitingLetters.count,
+    countsSinceMs: queue.countsSinceMs,
     oldestTimestampMs,
     kafkaMembers: queue.membership.members.size,
     mqttMembers: queue.workers.filterMembers().length,
@@ -184,8 +181,8 @@ export function collectQueue(summary: QueueSummary, nowMs: number, sink: MetricS
   sink.add('queue_in_flight_records', summary.inFlight, labels);
   sink.add('queue_waiting_records', summary.waiting, labels);
   sink.add('queue_given_up_records', summary.givenUp, labels);
-  sink.add('queue_dead_letters', summary.deadLetters ?? 0, labels);
-  sink.add('queue_lost_records', summary.lost ?? 0, labels);
+  sink.add('queue_dead_letters', summary.deadLetters, labels);
+  sink.add('queue_lost_records', summary.lost, labels);
   sink.add(
     'queue_oldest_record_seconds',
     Math.max(0, nowMs - (summary.oldestTimestampMs ?? nowMs)) / 1000,

@@ -239,7 +239,7 @@ export class Sinks implements SinkAdmin {
       metrics.add('sink_paused', Number(view.state === 'paused'), { sink });
       metrics.add('sink_lag', view.lag ?? 0, { sink });
       metrics.add('sink_held_records', view.held, { sink });
-      metrics.add('sink_given_up_records', view.givenUp ?? 0, { sink });
+      metrics.add('sink_given_up_records', view.givenUp, { sink });
       metrics.add('sink_failures_total', view.failures, { sink });
       const { counters } = this.#configured.get(sink)!.status;
       const results = {

@@ -112,14 +112,3 @@ test('lists, details and the history file show the customer', { timeout: 60_000 
   ] as const)
     expect((await fleet.polylog(`devices assign ${command}`)).err).toMatch(message);
 });
-
-test('a cluster needs feature level 10 for assignments and for rules with {device}', async () => {
-  const fleet = await openFleet('replicated');
-  const { etcd } = fleet.cluster;
-  const key = '/polylog/test/cluster';
-  const value = JSON.stringify({ ...JSON.parse(etcd.entries.get(key).value), featureLevel: 9 });
-  etcd.transact({ compare: [], put: [{ key, value }], delete: [], leaseId: undefined });
-  await fleet.cluster.settled();
-  for (const command of ['devices assign a-1 --customer acme', 'access allow * read --mqtt photos/{device}'])
-    expect((await fleet.polylog(command)).err).toContain('needs a higher feature level');
-});

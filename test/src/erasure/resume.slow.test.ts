@@ -174,13 +174,3 @@ test('finishes the erasure in the stored fixture', async () => {
   expect(await recordsOf(hub)).toEqual(Array(6).fill(expect.stringMatching(/ kept$/)));
   expect(await filesWithSecrets(directory)).toEqual([]);
 });
-
-test('a cluster below feature level 10 refuses an erasure', async () => {
-  const fleet = await startFleet('replicated');
-  vi.spyOn(fleet.nodes[2].broker.hub.cluster.multiNode, 'featureLevel').mockReturnValue(9);
-  expect(await fleet.polylog('devices erase a-1 --yes')).toMatchObject({
-    exitCode: 1,
-    err: expect.stringContaining('polylog cluster upgrade'),
-  });
-  expect(await erasureOf(fleet)).toBeUndefined();
-});

@@ -22,7 +22,6 @@ async function openCutoff() {
   await cutoff.open(metaStore, {
     arrivals: new ArrivalClock(SYSTEM_CLOCK),
     clock: SYSTEM_CLOCK,
-    isUpgraded: () => true,
   });
   const raiseAll = () => Promise.all([1, 2, 5, 3, 4, 6].map((stamp) => cutoff.raise('all', stamp, 1000)));
   return { metaStore, sync, cutoff, raiseAll };

@@ -1,6 +1,5 @@
 // Lets an added device's connection with an empty client ID take the device's queue. fleet/added/README.md says when.
 import { extendPrincipal } from '../../../access/principals.ts';
-import { allowsFeature } from '../../../cluster/feature-level.ts';
 import type { Client, ConnectedClient } from '../../client.ts';
 import { MqttError } from '../../errors.ts';
 import { keepsCommands } from '../../fleet/commands/command-filters.ts';
@@ -58,7 +57,7 @@ export class StandIn implements Attachment {
     standIns.delete(this.#client);
     if (!keepsCommands(hub, options, name, principal) || !hub.access.allowsClientId(principal, name)) return;
     // A group knows its members by their client IDs.
-    if (!allowsFeature(hub.cluster, 'stand-ins') || (session.shared ?? session.queues) !== undefined) return;
+    if ((session.shared ?? session.queues) !== undefined) return;
     await publishes.settled();
     const grant = await this.#connect(name, true).catch((error: unknown) => {
       if (error instanceof MqttError && error.reasonCode === REASON.CLIENT_IDENTIFIER_NOT_VALID) return;

@@ -85,7 +85,7 @@ export class LeaderLinks {
     if (batch.progress !== 'sent') return;
     batch.progress = 'confirming';
     const onConfirmed = forwarder.prepareConfirmation();
-    const request: LockRequest = { partitions: [], after: [key] };
+    const request: LockRequest = { after: [key] };
     const reply = await this.#request<LockReply>(leader, ORDER_METHOD.LOCK, request);
     if (reply !== undefined && !reply.isBusy) onConfirmed();
   }

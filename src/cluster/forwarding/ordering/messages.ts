@@ -33,8 +33,6 @@ export interface ReserveReply {
 
 /** Asks a leader to confirm the sender's earlier appends. */
 export interface LockRequest {
-  /** Always empty. A 0.10.0 leader requires the field. */
-  readonly partitions: readonly [];
   /** The keys of the partitions with those appends. */
   readonly after: readonly string[];
 }

@@ -6,7 +6,6 @@ import { GivenUp } from '../../../../src/features/queues/given-up.ts';
 import { knownTopics } from '../../../../src/features/queues/known-topics.ts';
 import { GIVEN_UP_PER_PARTITION_MAX, PENDING_PER_LANE_MAX } from '../../../../src/features/queues/limits.ts';
 import { MemberWindow } from '../../../../src/features/queues/member-window.ts';
-import { fromPeerView, toPeerView } from '../../../../src/features/queues/peer-views.ts';
 import { resolveSettings } from '../../../../src/features/queues/settings.ts';
 import { spread } from '../../../../src/features/queues/spread.ts';
 
@@ -102,13 +101,6 @@ test('records go to the least loaded takers that have room', () => {
 test('progress without a partition count treats later partitions as added', () => {
   const partitions = [0, 2].map((partition) => ({ id: { topicId: 't', partition }, isWhole: true }));
   expect(knownTopics(partitions).get('t')).toEqual({ partitionCount: 3, isWhole: true });
-});
-
-test('a node that predates retries gets, and can send, a view without their fields', () => {
-  const { forgotten: _, ...counts } = newCounts();
-  const view = { name: 'g', waiting: 0, givenUp: 0, counts: newCounts() };
-  expect(toPeerView(view, {})).toEqual({ name: 'g', counts });
-  expect(fromPeerView(toPeerView(view, {}))).toEqual(view);
 });
 
 test('a Kafka member gets a failing record alone until the end of a high delivery limit', () => {

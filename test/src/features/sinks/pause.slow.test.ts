@@ -133,18 +133,6 @@ it('holds a pause through a failover', async () => {
   await eventually(() => expect(endpoint.values).toEqual(['a', 'b']));
 });
 
-it('refuses a pause until the cluster is upgraded', async () => {
-  const { toml } = await setUp();
-  const cluster = await startCluster({ toml });
-  onTestFinished(() => cluster.stop());
-  for (const { broker } of cluster.nodes)
-    vi.spyOn(broker.hub.cluster.multiNode!, 'featureLevel').mockReturnValue(9);
-  expect(await command(cluster.node(1), 'sinks pause out')).toContain('polylog cluster upgrade');
-  expect(await command(cluster.node(1), 'sinks list --output json')).not.toMatch(
-    /givenUp|undismissed|unmatched|countsSince/,
-  );
-});
-
 it('reports a misspelt topic until it exists', async () => {
   const { path, toml } = await setUp('["plant", "ordres"]');
   const node = await startHub(path, SMALL + toml);

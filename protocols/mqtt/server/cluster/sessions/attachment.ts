@@ -93,7 +93,7 @@ export class ClusterAttachment implements Attachment, PublishGate, Requester {
     const { coordinator, bases, resolvedBases } = this.#host;
     const request = coordinator.ask(
       'attach',
-      { ...fields, ...this.ref, acceptsCompactRecords: true },
+      { ...fields, ...this.ref },
       Math.min(timeoutMs, REQUEST_TIMEOUT_MS),
       () => {
         this.#mayBeStored = true;

@@ -15,10 +15,7 @@ export interface ConnectionRef extends SessionRef {
   readonly connectionId: string;
 }
 
-export interface AttachRequest extends ConnectFields, ConnectionRef {
-  /** Without it, a 0.10.0 coordinator would reply in another form. */
-  readonly acceptsCompactRecords: true;
-}
+export type AttachRequest = ConnectFields & ConnectionRef;
 
 export interface Attached {
   readonly isResumed: boolean;
