@@ -186,7 +186,7 @@ export class Participant {
     for (let count = 1; end > partition.logStartOffset; count *= 2) {
       const start = Math.max(end - count, partition.logStartOffset);
       let found: number | undefined;
-      for await (const range of readRanges(partition, start, end, TAIL_READ_BYTES))
+      for await (const range of readRanges(partition, start, end, { maxBytes: TAIL_READ_BYTES }))
         for (cursor.reset(range); cursor.nextBatch();)
           while (cursor.nextRecord()) if (cursor.offset < endOffset) found = cursor.offset + 1;
       if (found !== undefined) return found;

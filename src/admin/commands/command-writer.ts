@@ -2,6 +2,7 @@
 // appends in one leader epoch, so no other node can store the command in between.
 import { ownerOf, resourceOwner } from '../../../protocols/access/owners.ts';
 import type { Partition, Principal, RecordCursor, TopicView } from '../../../protocols/port/index.ts';
+import { nextAdvance } from '../../../protocols/records/advances.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError, type ErrorBody, errorBody } from '../http/errors.ts';
@@ -11,7 +12,6 @@ import { requireMessaging } from '../mqtt/mqtt-admin.ts';
 import { publishError } from '../mqtt/publish.ts';
 import { topicError } from '../topics/errors.ts';
 import { storageOf } from './addresses.ts';
-import { nextAdvance } from './advances.ts';
 import { LogScanner, requireCurrent } from './log-scan.ts';
 import { digestOf, RecentCommands } from './recent-commands.ts';
 import { RECEIPT_PROPERTY, type StoredCommand } from './stored-command.ts';

@@ -1,8 +1,8 @@
 // Reads one command's receipts. They have its ID as their key, and follow it in time.
 import type { Hub, Partition, RecordCursor, TopicQuery } from '../../../protocols/port/index.ts';
+import { nextAdvance } from '../../../protocols/records/advances.ts';
 import { messageAgeMs } from '../../../storage/base/wall-time.ts';
 import { AdminError } from '../http/errors.ts';
-import { nextAdvance } from './advances.ts';
 import { type LogScanner, offsetAt, requireCurrent, SHORT_RANGE } from './log-scan.ts';
 import { followReceipts, PAUSE_MS, RECHECK_MS, receiptsPartitions } from './receipt-feed.ts';
 import { RETRY_WINDOW_MS } from './recent-commands.ts';
@@ -76,8 +76,8 @@ export class ReceiptReader {
         partition !== undefined && partition === receiptsPartition(this.#hub, this.#command.id);
       if (isCurrent && !this.#isBehind) await this.#follow(remainingMs, signal);
       else {
-        await nextAdvance(clock, undefined, Math.min(remainingMs, PAUSE_MS), signal);
-        await nextAdvance(clock, partition, retryMs - clock.monotonic(), signal);
+        await nextAdvance(clock, undefined, Math.min(remainingMs, PAUSE_MS), { signal });
+        await nextAdvance(clock, partition, retryMs - clock.monotonic(), { signal });
       }
     }
   }

@@ -19,7 +19,7 @@ export async function historyStartMs(hub: Hub, partition: Partition): Promise<nu
 
 async function receivedTimeAt(hub: Hub, partition: Partition, offset: number): Promise<number | undefined> {
   const cursor = hub.cursor();
-  for await (const range of readRanges(partition, offset, offset + 1, 1))
+  for await (const range of readRanges(partition, offset, offset + 1, { maxBytes: 1 }))
     for (cursor.reset(range); cursor.nextBatch();)
       while (cursor.nextRecord()) if (cursor.offset === offset) return receivedTimeOf(cursor);
   return undefined;

@@ -2,10 +2,10 @@
 
 import type { Hub, Partition, RecordCursor } from '../../../protocols/port/index.ts';
 import { DELAY_HEADER, DELAY_ID_ATTRIBUTE } from '../../../protocols/records/delay-topic.ts';
-import { nextSlice } from '../../../storage/base/scheduler.ts';
+import { readRanges } from '../../../protocols/records/read-ranges.ts';
 import type { Intent } from './records.ts';
 
-const READ_BYTES = 1024 * 1024;
+const SCAN = { upTo: 'highWatermark', work: 'queues' } as const;
 const HEADER = Buffer.from(DELAY_HEADER.ID);
 const ATTRIBUTE = Buffer.from(DELAY_ID_ATTRIBUTE);
 
@@ -19,10 +19,7 @@ export async function findDelivered(
   const wanted = new Set(ids);
   const found = new Set<string>();
   const cursor = hub.cursor();
-  let offset = Math.max(fromOffset, partition.logStartOffset);
-  while (offset < endOffset && found.size < wanted.size) {
-    const range = await partition.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
-    if (range.refused !== undefined) throw new Error(range.message);
+  for await (const range of readRanges(partition, fromOffset, endOffset, SCAN)) {
     cursor.reset(range);
     while (cursor.nextBatch()) {
       while (!cursor.batchIsControl && cursor.nextRecord()) {
@@ -30,10 +27,7 @@ export async function findDelivered(
         if (id !== undefined && wanted.has(id)) found.add(id);
       }
     }
-    range.release?.();
-    if (range.nextOffset <= offset) throw new Error('the replica is behind');
-    offset = range.nextOffset;
-    await nextSlice('queues');
+    if (found.size === wanted.size) break;
   }
   return found;
 }

@@ -1,4 +1,5 @@
 // A worker on the node of its client. It asks the coordinator for offsets, and reads their records from the log.
+
 import type {
   Acknowledged,
   Acknowledgement,
@@ -17,6 +18,7 @@ import type {
   RecordOutlet,
   RecordRange,
 } from '../../../protocols/port/index.ts';
+import { nextAdvance } from '../../../protocols/records/advances.ts';
 import { UNAVAILABLE } from './errors.ts';
 import { withoutAborted } from './log-reads.ts';
 import type { Ask, WorkerIdentity } from './messages.ts';
@@ -127,26 +129,13 @@ export class LocalWorker implements QueueWorker {
     return this.#isReadCommitted ? log.lastStableOffset : log.highWatermark;
   }
 
-  /** The coordinator's node can learn of a commit before this one. */
-  #waitForOffset(log: Partition, offset: number): Promise<void> {
-    return new Promise((resolve) => {
-      const end = (): void => {
-        timer.cancel();
-        stopListening();
-        resolve();
-      };
-      const timer = this.#hub.clock.setTimer(CATCH_UP_MS, end);
-      const stopListening = log.onAdvance(() => {
-        if (offset < this.#endOffset(log)) end();
-      });
-    });
-  }
-
   async #read(log: Partition, progress: GrantProgress, outlet: RecordOutlet): Promise<boolean> {
     progress.settleBelow(log.logStartOffset, 'gap');
     if (progress.isDone) return true;
     const { offset } = progress;
-    if (offset >= this.#endOffset(log)) await this.#waitForOffset(log, offset);
+    // The coordinator's node can learn of a commit before this one.
+    if (offset >= this.#endOffset(log))
+      await nextAdvance(this.#hub.clock, log, CATCH_UP_MS, { until: () => offset < this.#endOffset(log) });
     const maxBytes = Math.min(READ_BYTES_MAX, Math.ceil(progress.span * this.#bytesPerOffset));
     const upTo = this.#isReadCommitted ? 'lastStable' : 'highWatermark';
     const range = await log.read({ offset, maxBytes, upTo });

@@ -6,7 +6,7 @@
 
 import type { StoredPrincipals } from '../../../protocols/access/principals.ts';
 import type { Partition, Service, Timer, UserDeletion } from '../../../protocols/port/index.ts';
-import { nextSlice } from '../../../storage/base/scheduler.ts';
+import { readRanges } from '../../../protocols/records/read-ranges.ts';
 import type { LocalHub } from '../../hub/hub.ts';
 
 /** A hub that is restarted every day must sweep too. */
@@ -15,7 +15,7 @@ const SWEEP_INTERVAL_MS = 23 * 3_600_000;
 const CONFIRM_METHOD = 'users.confirm-deletions';
 const CONFIRM_TIMEOUT_MS = 10_000;
 const DELETIONS_PER_REQUEST = 1000;
-const READ_BYTES = 64 * 1024;
+const SCAN = { maxBytes: 64 * 1024, upTo: 'highWatermark', work: 'maintenance' } as const;
 
 export class DeletionSweeper implements Service {
   readonly #hub: LocalHub;
@@ -117,10 +117,9 @@ export class DeletionSweeper implements Service {
     partition: Partition,
   ): Promise<void> {
     const cursor = this.#hub.cursor();
-    for (let offset = partition.logStartOffset; unused.size > 0; await nextSlice('maintenance')) {
+    for await (const range of readRanges(partition, 0, Number.POSITIVE_INFINITY, SCAN)) {
+      if (unused.size === 0) return;
       if (this.#isClosed) throw new Error('the hub is stopping');
-      const range = await partition.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
-      if (range.refused !== undefined) throw new Error(range.message);
       for (cursor.reset(range); cursor.nextBatch();) {
         while (!cursor.batchIsControl && cursor.nextRecord()) {
           const { bytes, keyStart, keyEnd, valueStart, valueEnd } = cursor;
@@ -132,10 +131,6 @@ export class DeletionSweeper implements Service {
             if (name !== undefined) unused.delete(name);
         }
       }
-      range.release?.();
-      if (range.nextOffset >= partition.highWatermark) return;
-      if (range.nextOffset <= offset) throw new Error(`the replica of ${store.topic} is behind`);
-      offset = range.nextOffset;
     }
   }
 }

@@ -2,6 +2,7 @@
 // packet ID and session number, so recovery scans every partition from a stored checkpoint; session state is complete
 // below it. A partition's checkpoint is on disk before its first such publish, and advances periodically.
 import type { AppendRejected, Clock, Hub, Logger, Partition, Timer } from '../../../port/index.ts';
+import { readRanges, UnreadableLog } from '../../../records/read-ranges.ts';
 import { busyError } from '../../errors.ts';
 import { isInScan, readPublishes } from '../../sessions/persistence/received-state.ts';
 import type { SessionStore, StoredRecords } from '../../sessions/persistence/session-store.ts';
@@ -10,7 +11,7 @@ import { topicPartitionKey } from '../../sessions/state-records/log-positions.ts
 import type { ReceivedPublish } from '../../sessions/state-records/session-records.ts';
 
 const CHECKPOINT_INTERVAL_MS = 10_000;
-const READ_BYTES = 1024 * 1024;
+const SCAN = { upTo: 'highWatermark', work: 'backlog' } as const;
 
 interface Qos2RecoveryOptions {
   readonly hub: Hub;
@@ -249,32 +250,22 @@ export class Qos2Recovery {
     recoveredPublishes: Map<string, RecoveredPublish[]>,
   ): Promise<number> {
     const cursor = this.#hub.cursor();
-    let offset = Math.max(fromOffset, partition.logStartOffset);
-    while (offset < partition.highWatermark) {
-      const range = await partition.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
-      if (range.refused !== undefined) {
-        this.#log.error('mqtt-search-failed', {
-          topic: partition.topic,
-          partition: partition.partition,
-          ...range,
-        });
-        return fromOffset;
-      }
-      for (const { clientId, sessionNumber, packetId } of readPublishes(cursor, range)) {
-        if (cursor.offset < offset || !this.#mayHaveSession(clientId)) continue;
-        const position = {
-          topicId: partition.topicId,
-          partition: partition.partition,
-          offset: cursor.offset,
-        };
-        const publishes = recoveredPublishes.get(clientId) ?? [];
-        publishes.push({ sessionNumber, publish: { packetId, ...position } });
-        recoveredPublishes.set(clientId, publishes);
-      }
-      range.release?.();
-      offset = range.nextOffset;
+    const { topic, topicId, partition: index, highWatermark: end } = partition;
+    try {
+      for await (const range of readRanges(partition, fromOffset, end, SCAN))
+        for (const { clientId, sessionNumber, packetId } of readPublishes(cursor, range)) {
+          const { offset } = cursor;
+          if (offset < fromOffset || !this.#mayHaveSession(clientId)) continue;
+          const publishes = recoveredPublishes.get(clientId) ?? [];
+          publishes.push({ sessionNumber, publish: { packetId, topicId, partition: index, offset } });
+          recoveredPublishes.set(clientId, publishes);
+        }
+    } catch (error) {
+      if (!(error instanceof UnreadableLog)) throw error;
+      this.#log.error('mqtt-search-failed', { topic, partition: index, message: error.message });
+      return fromOffset;
     }
-    return offset;
+    return Math.max(fromOffset, end);
   }
 
   /** Adds the publishes that the stored session does not yet include. */

@@ -2,6 +2,7 @@
 // partition. The barrier waits for such records, in one topic.
 
 import type { Hub, Partition } from '../../../../protocols/port/index.ts';
+import { nextAdvance } from '../../../../protocols/records/advances.ts';
 import { withDeadline } from '../../../../storage/base/timeout.ts';
 import type { LogPosition } from './birth-index.ts';
 
@@ -29,21 +30,11 @@ export class CommitBarrier {
     if (this.#awaited.has(other)) return false;
     this.#awaited.add(other);
     const { clock, cluster } = this.#hub;
-    if (cluster.multiNode === undefined) await this.#waitForFlush(other);
-    else await withDeadline(clock, WAIT_MS_MAX, cluster.multiNode.dataPlane.commitTail(other));
+    const end = other.logEndOffset;
+    const isFlushed = () => other.highWatermark >= end;
+    if (cluster.multiNode !== undefined)
+      await withDeadline(clock, WAIT_MS_MAX, cluster.multiNode.dataPlane.commitTail(other));
+    else if (!isFlushed()) await nextAdvance(clock, other, WAIT_MS_MAX, { until: isFlushed });
     return true;
-  }
-
-  async #waitForFlush(partition: Partition): Promise<void> {
-    const end = partition.logEndOffset;
-    if (partition.highWatermark >= end) return;
-    let stopListening = (): void => {};
-    const flushed = new Promise<void>((resolve) => {
-      stopListening = partition.onAdvance(() => {
-        if (partition.highWatermark >= end) resolve();
-      });
-    });
-    await withDeadline(this.#hub.clock, WAIT_MS_MAX, flushed);
-    stopListening();
   }
 }

@@ -148,7 +148,7 @@ export class TopicBirths implements BirthListener {
     const log = hub.topics.getById(this.#topicId)?.partitions[partition];
     if (stored !== undefined || log === undefined) return stored;
     const cursor = hub.cursor();
-    for await (const range of readRanges(log, sourceOffset, sourceOffset + 1, 1))
+    for await (const range of readRanges(log, sourceOffset, sourceOffset + 1, { maxBytes: 1 }))
       for (cursor.reset(range); cursor.nextBatch();)
         while (cursor.nextRecord())
           if (cursor.offset === sourceOffset) return await reduce(payloadOf(cursor));

@@ -1,14 +1,14 @@
 // Finds the QoS 2 publishes that reached the log but not their session's state. Sessions that wait for the same
 // partition share one barrier and one pass.
 import { nextTurn } from '../../../../../storage/base/event-loop.ts';
-import { nextSlice } from '../../../../../storage/base/scheduler.ts';
 import type { DataPlane, Hub, Partition, RecordCursor, RecordRange } from '../../../../port/index.ts';
+import { readRanges, UnreadableLog } from '../../../../records/read-ranges.ts';
 import { isInScan, readPublishes } from '../../../sessions/persistence/received-state.ts';
 import type { LogPosition } from '../../../sessions/state-records/log-positions.ts';
 import type { PublishScan, ReceivedPublish } from '../../../sessions/state-records/session-records.ts';
 import { RetryLater } from './partition-state.ts';
 
-const READ_BYTES = 1024 * 1024;
+const SCAN = { upTo: 'highWatermark', work: 'backlog' } as const;
 
 interface Search {
   readonly firstNumber: number;
@@ -72,15 +72,11 @@ export class PublishScanner {
     const endOffset = await this.#dataPlane.commitTail(partition);
     if (endOffset === undefined) throw new RetryLater('The partition cannot commit');
     const cursor = this.#hub.cursor();
-    let offset = Math.max(pass.fromOffset, partition.logStartOffset);
-    while (offset < endOffset) {
-      const range = await partition.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
-      if (range.refused !== undefined) throw new RetryLater(range.message);
-      collect(cursor, range, partition, pass);
-      range.release?.();
-      if (range.nextOffset <= offset) throw new RetryLater('The replica is behind');
-      offset = range.nextOffset;
-      await nextSlice('backlog');
+    try {
+      for await (const range of readRanges(partition, pass.fromOffset, endOffset, SCAN))
+        collect(cursor, range, partition, pass);
+    } catch (error) {
+      throw error instanceof UnreadableLog ? new RetryLater(error.message) : error;
     }
   }
 }

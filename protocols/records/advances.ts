@@ -1,12 +1,18 @@
 // Waits for new records.
-import type { Clock, Partition } from '../../../protocols/port/index.ts';
+import type { Clock, Partition } from '../port/index.ts';
+
+interface WaitOptions {
+  /** Checked at each advance, which ends the wait only if it returns true. */
+  readonly until?: () => boolean;
+  readonly signal?: AbortSignal | undefined;
+}
 
 /** Resolves when the partition advances or changes its leader, after `timeoutMs`, or when the signal aborts. */
 export function nextAdvance(
   clock: Clock,
   partition: Partition | undefined,
   timeoutMs: number,
-  signal?: AbortSignal,
+  { until, signal }: WaitOptions = {},
 ): Promise<void> {
   if (timeoutMs <= 0 || signal?.aborted) return Promise.resolve();
   return new Promise((resolve) => {
@@ -17,7 +23,9 @@ export function nextAdvance(
       resolve();
     };
     const timer = clock.setTimer(timeoutMs, end);
-    const unsubscribe = partition?.onAdvance(end);
+    const unsubscribe = partition?.onAdvance(() => {
+      if (until?.() ?? true) end();
+    });
     signal?.addEventListener('abort', end);
   });
 }
