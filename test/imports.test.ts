@@ -148,6 +148,7 @@ function bypassedWriteRule(file, code) {
 function brokenRule(from, to) {
   if (SHARED_WITH_DASHBOARD.includes(from) && !SHARED_WITH_DASHBOARD.includes(to))
     return 'a file that the dashboard bundles imports only other such files';
+  if (from.startsWith('src/dashboard/') && to.startsWith('src/admin/')) return undefined;
   if (from.startsWith('src/dashboard/') && SHARED_WITH_DASHBOARD.includes(to)) return undefined;
   if (from.startsWith(SCHEMA_FORMATS) && !to.startsWith(SCHEMA_FORMATS) && !to.startsWith('storage/base/'))
     return 'the schema formats import only the base layer';
@@ -239,6 +240,20 @@ describe('the source', () => {
 
   it('imports no higher layer through a root file', () => {
     expect(chainsThroughRootFiles(graph)).toEqual([]);
+  });
+
+  it('imports only types from the hub into the dashboard, apart from the shared files', () => {
+    const bundled = [...graph.keys()]
+      .filter((file) => file.startsWith('src/dashboard/'))
+      .flatMap((file) =>
+        specifiersOf(readFileSync(file, 'utf8').replace(/^import type [^;]*;/gm, ''))
+          .filter((name) => name.startsWith('.'))
+          .map((name) => join(dirname(file), name)),
+      );
+    expect(bundled).toContain('src/admin/csv.ts');
+    expect(
+      bundled.filter((file) => !file.startsWith('src/dashboard/') && !SHARED_WITH_DASHBOARD.includes(file)),
+    ).toEqual([]);
   });
 
   it('has no import cycles', () => {

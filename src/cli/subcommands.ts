@@ -196,7 +196,7 @@ interface OptionalColumn<Item> {
   cellOf(item: Item): Cell | undefined;
 }
 
-export const CUSTOMER_COLUMN: OptionalColumn<{ readonly customer?: string }> = {
+export const CUSTOMER_COLUMN: OptionalColumn<{ readonly customer?: string | undefined }> = {
   heading: 'CUSTOMER',
   cellOf: ({ customer }) => customer,
 };

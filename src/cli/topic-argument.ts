@@ -1,5 +1,6 @@
 // The topic argument of a command: its `-t` spelling, and a hint when an MQTT topic is given for a Kafka topic.
 import type { Command } from 'commander';
+import type { ResolvedTopic } from '../admin/mqtt/mappings.ts';
 import type { AdminClient } from './admin-client.ts';
 
 /**
@@ -35,7 +36,7 @@ export async function mqttTopicHint(
   if (name === undefined) return undefined;
   // The lookup fails for a filter, or without an MQTT listener. The general hint still applies then.
   const resolved = await admin
-    .request<{ readonly topic?: string | null }>('POST', '/api/v1/mappings:resolve', {
+    .request<ResolvedTopic>('POST', '/api/v1/mappings:resolve', {
       body: { topic: name },
     })
     .catch(() => undefined);

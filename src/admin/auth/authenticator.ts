@@ -21,6 +21,16 @@ export interface Caller {
   readonly session?: Session;
 }
 
+declare module 'fastify' {
+  interface FastifyRequest {
+    /** Undefined for an anonymous request, and on routes that are open to anyone. */
+    caller: Caller | undefined;
+    /** The name in the connection's verified client certificate. */
+    certificateName: string | undefined;
+    certificateSubject: string | undefined;
+  }
+}
+
 export class HttpAuthenticator {
   readonly #hub: Hub;
   readonly #listener: () => ListenerConfig;

@@ -3,18 +3,8 @@ import type { FastifyRequest } from 'fastify';
 import type { Hub } from '../../../protocols/port/index.ts';
 import { hasRole, type RouteRole } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
-import type { Caller, HttpAuthenticator } from './authenticator.ts';
+import type { HttpAuthenticator } from './authenticator.ts';
 import { checkCsrfToken, isBrowser } from './browser.ts';
-
-declare module 'fastify' {
-  interface FastifyRequest {
-    /** Undefined for an anonymous request, and on routes that are open to anyone. */
-    caller: Caller | undefined;
-    /** The name in the connection's verified client certificate. */
-    certificateName: string | undefined;
-    certificateSubject: string | undefined;
-  }
-}
 
 /** Authenticates the request and checks that the caller has `role`. Safe to call again. @throws AdminError */
 export async function admitRequest(

@@ -32,10 +32,11 @@ const sessionSchema = z
       .meta({ description: 'Changes with each restart, which ends all cookie sessions.' }),
   })
   .meta({ id: 'Session', description: "The caller's identity." });
+export type SessionInfo = z.output<typeof sessionSchema>;
 
 export function authRoutes(server: HttpServer, { hub }: AdminTarget, auth: HttpAuthenticator): void {
   const instanceId = randomUUID();
-  const describe = (caller: Caller | undefined): z.output<typeof sessionSchema> => ({
+  const describe = (caller: Caller | undefined): SessionInfo => ({
     security: auth.isEnforced,
     mechanisms: [...auth.mechanisms],
     anonymous: auth.admitsAnonymous,

@@ -41,6 +41,10 @@ const listSchema = z
   })
   .meta({ id: 'GroupCommands', description: `The last ${LISTED_MAX} commands, newest first.` });
 
+export type Recipients = z.output<typeof recipientsSchema>;
+export type GroupCommand = z.output<typeof itemSchema>;
+export type GroupCommandList = z.output<typeof listSchema>;
+
 export function groupCommandRoutes(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
   const { hub } = target;
 
@@ -80,7 +84,7 @@ export function groupCommandRoutes(server: HttpServer, target: AdminTarget, limi
       const { records } = requireMessaging(target);
       const scanner = new LogScanner(hub, resourceOwner(hub.access, principal));
       reply.raw.once('close', () => scanner.cancel());
-      const items: z.output<typeof itemSchema>[] = [];
+      const items: GroupCommand[] = [];
       const keepNewest = () => items.sort((a, b) => b.timestampMs - a.timestampMs).splice(LISTED_MAX);
       const release = limits.commands.acquire(principal);
       try {

@@ -28,6 +28,7 @@ const assignmentSchema = z
 const confirmationSchema = z
   .strictObject({ wasConfirmed: z.boolean().meta({ description: 'True if there was nothing to confirm.' }) })
   .meta({ id: 'AssignmentConfirmation', description: 'Rules with `{device}` now follow the assignments.' });
+export type MovesConfirmation = z.output<typeof confirmationSchema>;
 
 export function customerRoutes(server: HttpServer, target: AdminTarget): void {
   const { hub } = target;

@@ -25,6 +25,7 @@ export const decodedSchema = z
     error: z.string().optional().meta({ description: 'The reason why there is no `data` or `text`.' }),
   })
   .meta({ id: 'Decoded', description: 'A decoded key or value.' });
+export type Decoded = z.output<typeof decodedSchema>;
 
 export type SelectedPaths = Readonly<Record<RecordPart, readonly (readonly string[])[]>>;
 /** The field at each path. A part is undefined if it has no paths or cannot be decoded. */

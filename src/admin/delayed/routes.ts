@@ -75,6 +75,9 @@ const messageSchema = z
     ],
   });
 
+export type DelayedSummary = z.output<typeof summarySchema>;
+export type DelayedMessage = z.output<typeof messageSchema>;
+
 const messagePage = pageSchema(
   messageSchema,
   'DelayedMessagePage',

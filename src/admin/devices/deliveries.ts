@@ -25,8 +25,7 @@ export const deliverySchema = messageSchema.pick({ topic: true, partition: true,
   reason: z.string().nullable().meta({ description: 'Why the message was dropped.' }),
   stateAtMs: milliseconds.nullable().meta({ description: 'When it reached its state; null = not known.' }),
 });
-
-type Delivery = z.output<typeof deliverySchema>;
+export type Delivery = z.output<typeof deliverySchema>;
 
 interface Search {
   readonly principal: Principal;

@@ -22,6 +22,7 @@ const messagesSchema = z
     deliveriesPartial: z.boolean().meta({ description: 'Whether a node or a part of the log is left out.' }),
   })
   .meta({ id: 'MqttDeviceMessages', description: 'Recent messages, newest first.' });
+export type DeviceMessages = z.output<typeof messagesSchema>;
 
 const messagesQuery = z.object({
   direction: z

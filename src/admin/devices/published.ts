@@ -29,8 +29,7 @@ export const messageSchema = z.strictObject({
   timestampMs: milliseconds,
   ...payloadPreviewFields,
 });
-
-type Message = z.output<typeof messageSchema>;
+export type PublishedMessage = z.output<typeof messageSchema>;
 
 interface Search {
   readonly principal: Principal;
@@ -41,10 +40,10 @@ interface Search {
 }
 
 /** The topic index finds old messages on the device's known topics. Its other topics are found only near the log's end. */
-export async function findPublished(hub: Hub, search: Search): Promise<Message[]> {
+export async function findPublished(hub: Hub, search: Search): Promise<PublishedMessage[]> {
   const { principal, clientId, lastPublished, reader, scanner } = search;
   const needle = Buffer.from(clientId);
-  const found = new Map<string, Message>();
+  const found = new Map<string, PublishedMessage>();
   const visit = (cursor: RecordCursor, { topic, partition }: Partition): boolean => {
     if (!isPublishedBy(cursor, needle)) return false;
     const mqttTopic = hub.mapping.topicOf(cursor, topic, partition).messageTopic;
@@ -85,7 +84,7 @@ function knownFilters({ settings, users }: Hub, { clientId, lastPublished }: Sea
   return own.concat(lastPublished?.mqttTopic ?? []);
 }
 
-function newestFirst(messages: ReadonlyMap<string, Message>): [string, Message][] {
+function newestFirst(messages: ReadonlyMap<string, PublishedMessage>): [string, PublishedMessage][] {
   return [...messages].sort(
     ([, left], [, right]) => right.timestampMs - left.timestampMs || right.offset - left.offset,
   );

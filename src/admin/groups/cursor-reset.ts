@@ -54,13 +54,14 @@ export const cursorResetResult = z.strictObject({
   dryRun: z.boolean(),
   partitions: z.array(z.strictObject({ topic: z.string(), partition: count, before: count, after: count })),
 });
+export type CursorReset = z.output<typeof cursorResetResult>;
 
 export async function resetCursors(
   hub: Hub,
   principal: Principal,
   { to, topics, partitions: offsets, dryRun = false }: z.output<typeof cursorResetBody>,
   cursors: Cursors,
-): Promise<Omit<z.output<typeof cursorResetResult>, 'name'>> {
+): Promise<Omit<CursorReset, 'name'>> {
   requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
   const reset = readResetTarget(to, hub.clock.now());
   for (const topic of topics ?? []) requireAccess(hub.access, principal, 'read', 'topic', topic);

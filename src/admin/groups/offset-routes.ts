@@ -96,7 +96,11 @@ const resetSchema = z
     ],
   });
 
-type ResetItem = z.output<typeof resetSchema>['partitions'][number];
+export type GroupOffsets = z.output<typeof groupOffsetsSchema>;
+export type GroupReset = z.output<typeof resetSchema>;
+export type OffsetChange = GroupReset['partitions'][number];
+
+type ResetItem = GroupReset['partitions'][number];
 
 export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void {
   const { hub } = target;

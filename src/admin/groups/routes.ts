@@ -35,6 +35,7 @@ const groupItemSchema = z
     uncommittedRecords: uncommittedRecordsSchema,
   })
   .meta({ id: 'GroupSummary', description: 'A consumer group.' });
+export type GroupItem = z.output<typeof groupItemSchema>;
 
 const groupPage = pageSchema(groupItemSchema, 'GroupPage', 'A page of groups, sorted by ID.');
 

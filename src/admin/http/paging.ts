@@ -51,10 +51,7 @@ export function pageSchema<Item extends z.ZodType>(item: Item, id: string, descr
     .meta({ id, description });
 }
 
-export interface Page<T> {
-  items: T[];
-  next: string | null;
-}
+export type Page<Item> = z.output<ReturnType<typeof pageSchema<z.ZodType<Item>>>>;
 
 /** Returns one page of `sortedItems`, which must be ordered by `getName` in code unit order. */
 export function paginate<T>(

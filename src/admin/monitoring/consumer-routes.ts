@@ -65,6 +65,9 @@ const consumerSchema = z
   })
   .meta({ id: 'Consumer', description: 'A consumer with its positions and lag history.' });
 
+export type ConsumerItem = z.output<typeof itemSchema>;
+export type ConsumerDetail = z.output<typeof consumerSchema>;
+
 const listQuery = z.strictObject({
   ...pageQuery.shape,
   sort: sortQuery('lag'),
@@ -92,7 +95,7 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
       const isRanked = query.sort === 'lag';
       const keys = (isRanked ? rankingCandidates : candidates)(target, principal, query);
       const deadlineMs = hub.clock.monotonic() + PAGE_TIME_MS;
-      const items: z.output<typeof itemSchema>[] = [];
+      const items: ConsumerItem[] = [];
       for await (const { index, key, consumer } of readInOrder(target, principal, keys, query.topic)) {
         if (consumer !== undefined) {
           const { partitions, uncommittedPartitions: _, ...item } = withUncommittedRecords(target, consumer);

@@ -102,6 +102,7 @@ const bridgeSchema = z
       },
     ],
   });
+export type BridgeItem = z.output<typeof bridgeSchema>;
 
 const bridgePage = pageSchema(bridgeSchema, 'MqttBridgePage', 'A page of bridges, by name.');
 

@@ -46,6 +46,9 @@ const clientSchema = z
   .strictObject({ ...itemSchema.shape, filters: z.array(subscriptionSchema) })
   .meta({ id: 'MqttClient', description: 'An MQTT client with its subscriptions.' });
 
+export type ClientItem = z.output<typeof itemSchema>;
+export type ClientDetail = z.output<typeof clientSchema>;
+
 export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mqtt/clients', {
     config: { role: 'viewer', errorCodes: ['not_found'] },
@@ -114,7 +117,7 @@ function notConnectedError(clientId: string): AdminError {
   return new AdminError('not_found', `client "${clientId}" is not connected`, { field: 'client' });
 }
 
-function toClientItem(view: ClientView): z.output<typeof itemSchema> {
+function toClientItem(view: ClientView): ClientItem {
   const { clientId, listener, remoteAddress, protocolVersion, connectedAtMs, keepaliveSeconds } = view;
   const { cleanStart, expirySeconds, subscriptions, inflight, partitionsBehind, pendingBytes } = view;
   return {

@@ -19,6 +19,7 @@ const resultSchema = z
     }),
   })
   .meta({ id: 'MqttCancellation', description: 'The messages that were dropped.' });
+export type Cancellation = z.output<typeof resultSchema>;
 
 export function deviceCancelRoute(server: HttpServer, target: AdminTarget): void {
   server.post('/api/v1/mqtt/devices/:client/messages::cancel', {

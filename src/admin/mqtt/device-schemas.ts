@@ -141,3 +141,5 @@ export const deviceSchema = z
 export type DenialItem = z.output<typeof denialSchema>;
 export type DeviceItem = z.output<typeof itemSchema>;
 export type DeviceList = z.output<typeof devicePageSchema>;
+export type DeviceDetail = z.output<typeof deviceSchema>;
+export type DeviceConnection = DeviceDetail['connections'][number];

@@ -64,8 +64,10 @@ const pageSchema = z
   })
   .meta({ id: 'MqttLastValuePage', description: 'A page of last values, by topic.' });
 
-type Item = z.output<typeof itemSchema>;
-type Message = RetainedLastValue & Pick<Item, 'retain'>;
+export type LastValueItem = z.output<typeof itemSchema>;
+export type LastValuePage = z.output<typeof pageSchema>;
+
+type Message = RetainedLastValue & Pick<LastValueItem, 'retain'>;
 
 export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
   const requests = new ConcurrencyLimit(target.hub, 'last value requests', REQUESTS_MAX);
@@ -108,7 +110,7 @@ export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits:
         const found = await lastValues.find({ ...names, filter, principal, limit: limit + 1, isCancelled });
         let page = withinPageSize(found.slice(0, limit));
         const reader = new RecordReader(target.hub, limits, request, reply.raw);
-        const items = new Map<LastValue, Item>();
+        const items = new Map<LastValue, LastValueItem>();
         const records = new Map<LastValue, EncodedRecord>();
         let bytes = 0;
         const add = (value: LastValue, message: Message) => {
@@ -176,7 +178,7 @@ function valueDecoder({ hub }: AdminTarget, request: Pick<FastifyRequest, 'raw' 
   const owner = resourceOwner(hub.access, principal);
   const onHeld = (bytes: number) => memoryOf(request).hold('decoding', bytes);
   let current: { readonly topic: string; readonly decoder: ValueDecoder } | undefined;
-  return async (value: LastValue, record: EncodedRecord): Promise<Item['decodedValue']> => {
+  return async (value: LastValue, record: EncodedRecord): Promise<LastValueItem['decodedValue']> => {
     const { topic, partition } = value.partition;
     if (current?.topic !== topic)
       current = {
@@ -221,7 +223,7 @@ function toItem(
   { topic, partition, offset, timestampMs }: LastValue,
   { payload, qos, retain, expired }: Message,
   preferredEncoding: TextEncoding | undefined,
-): Item {
+): LastValueItem {
   const { text, encoding } = bytesToText(payload, preferredEncoding);
   return {
     topic,

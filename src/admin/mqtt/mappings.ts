@@ -127,11 +127,12 @@ const resolvedSchema = z
   .union([topicResultSchema, filterResultSchema, recordResultSchema])
   .meta({ id: 'ResolvedMapping', description: 'The resolved mapping; `asked` gives the query type.' });
 
+export type MappingRule = z.output<typeof mappingSchema>;
+export type ResolvedMapping = z.output<typeof resolvedSchema>;
+export type ResolvedTopic = z.output<typeof topicResultSchema>;
+export type ResolvedFilter = z.output<typeof filterResultSchema>;
+
 type MappingQuery = z.output<typeof querySchema>;
-type ResolvedMapping =
-  | z.output<typeof topicResultSchema>
-  | z.output<typeof filterResultSchema>
-  | z.output<typeof recordResultSchema>;
 
 export function mappingRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mappings', {
@@ -237,7 +238,7 @@ function indexOrNull(index: number): number | null {
   return index < 0 ? null : index;
 }
 
-export function mappingItem(view: MappingView, index: number): z.output<typeof mappingSchema> {
+export function mappingItem(view: MappingView, index: number): MappingRule {
   const { match, preset, topic, key, qos, retain, direction, isolation, replay, declaredAt } = view;
   return {
     index,

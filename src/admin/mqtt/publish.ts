@@ -67,6 +67,7 @@ const publishedSchema = z
     description: 'The position of the stored message.',
     examples: [{ topic: 'plant', partition: 0, offset: 701 }],
   });
+export type Published = z.output<typeof publishedSchema>;
 
 const REJECTION_CODES: Readonly<Record<MessageNotPublished['refused'], ErrorCode>> = {
   invalid: 'invalid_request',

@@ -42,6 +42,9 @@ const formsSchema = z
   })
   .meta({ id: 'RecordForms', description: 'The fields of a record that depend on the protocol.' });
 
+export type RecordForms = z.output<typeof formsSchema>;
+export type MqttForm = NonNullable<RecordForms['mqtt']>;
+
 export function recordFormsRoute(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
   const { hub } = target;
   server.get('/api/v1/topics/:topic/records/:partition/:offset/forms', {

@@ -36,6 +36,9 @@ const clearedSchema = z
   .strictObject({ cleared: count })
   .meta({ id: 'ClearedMessages', description: 'The number of messages cleared.' });
 
+export type RetainedItem = z.output<typeof itemSchema>;
+export type ClearedRetained = z.output<typeof clearedSchema>;
+
 const retainedPage = pageSchema(itemSchema, 'RetainedMessagePage', 'A page of retained messages, by topic.');
 
 export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
@@ -109,10 +112,7 @@ function checkFilter(retained: MqttRetainedAdmin, filter: string): void {
     throw new AdminError('invalid_request', `filter: ${problem}`, { field: 'filter' });
 }
 
-function toRetainedItem(
-  message: RetainedMessageView,
-  preferredEncoding?: TextEncoding,
-): z.output<typeof itemSchema> {
+function toRetainedItem(message: RetainedMessageView, preferredEncoding?: TextEncoding): RetainedItem {
   const { topic, qos, payload, timestampMs, expiresAtMs, clientId } = message;
   const { text, encoding } = bytesToText(payload, preferredEncoding);
   return {

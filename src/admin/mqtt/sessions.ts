@@ -52,6 +52,9 @@ const sessionSchema = z
   })
   .meta({ id: 'MqttSession', description: 'A session with its subscriptions and positions.' });
 
+export type SessionItem = z.output<typeof itemSchema>;
+export type MqttSession = z.output<typeof sessionSchema>;
+
 export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mqtt/sessions', {
     config: { role: 'viewer', errorCodes: ['not_found'] },
@@ -128,7 +131,7 @@ export function sessionNotFoundError(clientId: string): AdminError {
   });
 }
 
-function toSessionItem(view: SessionView): z.output<typeof itemSchema> {
+function toSessionItem(view: SessionView): SessionItem {
   const { clientId, connected, expirySeconds, expiresAtMs, subscriptions, inflight } = view;
   return {
     clientId,

@@ -64,6 +64,9 @@ const levelSchema = z
   })
   .meta({ id: 'MqttTopicLevel', description: 'A page of child topics, by name.' });
 
+export type TreeLevel = z.output<typeof levelSchema>;
+export type TreeNode = TreeLevel['items'][number];
+
 export function topicTreeRoute(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
   const scans = new ConcurrencyLimit(target.hub, 'topic tree requests', SCANS_MAX);
   server.get('/api/v1/mqtt/topics', {

@@ -19,6 +19,7 @@ const backupPage = pageSchema(nodeBackupSchema, 'NodeBackupPage', 'All nodes.');
 const pointSchema = z
   .strictObject(keptPointSchema.shape)
   .meta({ id: 'RestorePoint', description: 'A restore point that stays for all of `backup.keep`.' });
+export type BackupPoint = z.output<typeof pointSchema>;
 
 /** Shorter than the timeouts of the CLI and of common proxies. */
 const POINT_DEADLINE_MS = 50_000;

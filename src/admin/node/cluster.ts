@@ -97,6 +97,7 @@ const statusSchema = z
   });
 
 export type ClusterStatus = z.infer<typeof statusSchema>;
+export type ClusterNode = ClusterStatus['nodes'][number];
 
 export function clusterRoutes(server: HttpServer, hub: Hub, version: string): void {
   server.get('/api/v1/cluster', {

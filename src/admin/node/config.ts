@@ -74,6 +74,8 @@ const outcomeSchema = z
   })
   .meta({ id: 'ReloadOutcome', description: 'The result of a reload or check.' });
 
+export type ConfigValues = z.output<typeof configSchema>;
+
 declare module 'fastify' {
   interface FastifyContextConfig {
     /** The body is the text of a configuration file. */

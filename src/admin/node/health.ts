@@ -14,6 +14,9 @@ const liveSchema = z
 const readySchema = z
   .strictObject({ ready: z.literal(true) })
   .meta({ id: 'Readiness', description: 'The hub is fully available.' });
+
+export type Liveness = z.output<typeof liveSchema>;
+export type Readiness = z.output<typeof readySchema>;
 const notReadySchema = z
   .strictObject({
     ready: z.literal(false),

@@ -54,6 +54,9 @@ const listenerSchema = z
     ],
   });
 
+export type HubInfo = z.output<typeof infoSchema>;
+export type ListenerItem = z.output<typeof listenerSchema>;
+
 const listenerPage = pageSchema(listenerSchema, 'ListenerPage', 'All listeners.');
 
 export function infoRoutes(server: HttpServer, target: AdminTarget, version: string, isDemo: boolean): void {

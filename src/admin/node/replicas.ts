@@ -23,6 +23,7 @@ const itemSchema = z
     ),
   })
   .meta({ id: 'PartitionReplicas', description: 'A partition and the state of its replicas.' });
+export type PartitionItem = z.output<typeof itemSchema>;
 
 const replicasPage = pageSchema(
   itemSchema,
@@ -70,7 +71,7 @@ function sortKey({ topic, partition }: Partition): string {
   return `${topic} ${String(partition).padStart(10, '0')}`;
 }
 
-function isHealthy({ leader, replicas }: z.output<typeof itemSchema>): boolean {
+function isHealthy({ leader, replicas }: PartitionItem): boolean {
   return leader !== null && replicas.every(({ inSync }) => inSync);
 }
 
@@ -79,7 +80,7 @@ function toItem(
   liveNodes: ReadonlySet<number>,
   { topic, partition, leaderEpoch }: Partition,
   report?: LeaderReport,
-): z.output<typeof itemSchema> {
+): PartitionItem {
   const leader = cluster.leaderOf(topic, partition);
   const isr = cluster.inSyncReplicasOf(topic, partition);
   const replicas = cluster.replicasOf(topic, partition).map((nodeId) => ({

@@ -66,6 +66,7 @@ const moveRequest = z.strictObject({
 export type Volume = z.output<typeof volumeSchema>;
 export type ReplicaVolume = z.output<typeof replicaSchema>;
 export type MoveOutcome = z.output<typeof outcomeSchema>;
+export type VolumeMove = z.output<typeof moveSchema>;
 
 const volumePage = pageSchema(volumeSchema, 'VolumePage', 'The volumes of all nodes.');
 const replicaPage = pageSchema(replicaSchema, 'ReplicaVolumePage', 'All replicas of the topic.');

@@ -161,3 +161,10 @@ export const redrivenSchema = z
     isComplete: z.boolean().meta({ description: 'False if records remain for a later request.' }),
   })
   .meta({ id: 'QueueRedrive', description: 'The result of sending dead letters back.' });
+
+export type QueueItem = z.output<typeof summary>;
+export type QueueDetail = z.output<typeof queueSchema>;
+export type QueueGivenUp = z.output<typeof givenUpPage>['items'][number];
+export type QueueSettings = z.output<typeof settingsSchema>;
+export type Dismissed = z.output<typeof dismissedSchema>;
+export type Redriven = z.output<typeof redrivenSchema>;

@@ -94,6 +94,7 @@ export const recordSchema = z
       },
     ],
   });
+export type RecordItem = z.output<typeof recordSchema>;
 
 /** Serializers for the MQTT attributes. */
 const MQTT_ATTRIBUTES: Readonly<Record<string, (bytes: Buffer) => string>> = {

@@ -43,6 +43,7 @@ const endSchema = z
     description: 'The last line of a read.',
     examples: [{ end: { records: 50, scannedBytes: 81920, next: null } }],
   });
+export type RecordsEnd = z.output<typeof endSchema>['end'];
 
 export const recordLineSchema = z
   .union([recordSchema, endSchema])

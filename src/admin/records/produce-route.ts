@@ -35,6 +35,7 @@ const appendedSchema = z
     description: 'The position of each record.',
     examples: [{ records: [{ partition: 0, offset: 701 }] }],
   });
+export type Appended = z.output<typeof appendedSchema>;
 
 const appendErrors = partialErrors(
   appendedSchema.shape,
@@ -122,7 +123,7 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget): void {
 }
 
 /** @throws AdminError with per-record results if any append failed */
-function toResponse(outcomes: readonly RecordOutcome[]): { records: z.output<typeof outcomeSchema>[] } {
+function toResponse(outcomes: readonly RecordOutcome[]): Appended {
   const records = [...outcomes];
   const firstFailure = outcomes.find((outcome) => 'error' in outcome);
   if (firstFailure === undefined || !('error' in firstFailure)) return { records };

@@ -226,6 +226,8 @@ const settingsSchema = z
 
 export type DeviceSettings = z.output<typeof settingsSchema>;
 export type DeviceResults = z.output<typeof resultsSchema>;
+export type DeviceLogin = z.output<typeof loginSchema>;
+export type DeviceResult = DeviceResults['results'][number];
 type Requested = readonly { readonly name: string; readonly password?: string | null | undefined }[];
 
 const readConfig = { role: 'admin', errorCodes: ['conflict'] } as const;

@@ -71,6 +71,7 @@ const changeConfig = { role: 'admin', errorCodes: ['not_found', ...CHANGE_ERRORS
 
 export type UserItem = z.output<typeof userSchema>;
 export type TokenItem = z.output<typeof tokenSchema>;
+export type CreatedToken = z.output<typeof createdTokenSchema>;
 
 export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
   const requireUser = (userName: string): UserItem => {

@@ -32,6 +32,9 @@ const countSchema = z.strictObject({ count }).meta({
   description: 'The number of records that were dismissed, or queued again.',
 });
 
+export type SinkGivenUp = z.output<typeof givenUpSchema>;
+export type GivenUpCount = z.output<typeof countSchema>;
+
 const dismissalSchema = z
   .strictObject({
     ...dismissal,
@@ -88,7 +91,7 @@ export function sinkGivenUpRoutes(server: HttpServer, target: AdminTarget): void
     handler: ({ principal, params: { sink }, query }) => {
       const { limit, after: text } = nameQuery(query);
       const after = text === undefined ? undefined : parsePosition(text);
-      const items: z.output<typeof givenUpSchema>[] = [];
+      const items: SinkGivenUp[] = [];
       for (const log of partitionsOf(sink, principal, 'describe')) {
         const order = after === undefined ? 1 : compare(log, after);
         for (const record of order < 0 ? [] : target.sinks!.givenUp(sink, log)) {

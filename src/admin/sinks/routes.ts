@@ -170,6 +170,11 @@ const releaseSchema = z
     ],
   });
 
+export type SinkItem = z.output<typeof sinkSchema>;
+export type SinkTest = z.output<typeof testSchema>;
+export type TriedRecord = z.output<typeof triedRecord>;
+export type SinkRelease = z.output<typeof releaseSchema>;
+
 const PAUSE_SUMMARIES = {
   pause: 'Stop a sink from sending until it is resumed, even after a restart. Its records wait in the log.',
   resume: 'Let a paused sink continue at its cursors.',

@@ -68,6 +68,9 @@ const offsetsSchema = z
     description: 'The offsets and query results of each partition.',
   });
 
+export type TopicOffsets = z.output<typeof offsetsSchema>;
+export type PartitionOffsets = TopicOffsets['partitions'][number];
+
 export function topicOffsetRoutes(server: HttpServer, { hub }: AdminTarget): void {
   server.get('/api/v1/topics/:topic/offsets', {
     config: { role: 'user', errorCodes: ['not_found', 'storage', 'not_ready'] },

@@ -26,6 +26,7 @@ const previewSchema = z
     description: 'The effect of retention limits on the stored records.',
     examples: [{ records: 950, excessRecords: 700 }],
   });
+export type RetentionPreview = z.output<typeof previewSchema>;
 
 export function retentionPreviewRoute(server: HttpServer, { hub }: AdminTarget): void {
   server.get('/api/v1/topics/:topic/retention-preview', {

@@ -63,11 +63,11 @@ export const topicSchema = z
     ],
   });
 
-export function topicItem(
-  topic: TopicView,
-  topics: Topics,
-  reports?: LeaderReports,
-): z.output<typeof topicItemSchema> {
+export type TopicItem = z.output<typeof topicItemSchema>;
+export type TopicDetail = z.output<typeof topicSchema>;
+export type ConfigEntry = TopicDetail['config'][number];
+
+export function topicItem(topic: TopicView, topics: Topics, reports?: LeaderReports): TopicItem {
   let bytes = 0;
   let uncompressedBytes = 0;
   let segments = 0;
@@ -93,7 +93,7 @@ export function topicItem(
   };
 }
 
-export async function topicDetail(topic: TopicView, hub: Hub): Promise<z.output<typeof topicSchema>> {
+export async function topicDetail(topic: TopicView, hub: Hub): Promise<TopicDetail> {
   const { topics } = hub;
   const config = (topics.describeConfig(topic.name) ?? []).map(
     ({ name, value, source, hubValue, defaultValue }) => ({

@@ -50,6 +50,9 @@ const transactionSchema = z
     description: 'A transactional ID and its open transaction.',
   });
 
+export type TransactionItem = z.output<typeof itemSchema>;
+export type TransactionDetail = z.output<typeof transactionSchema>;
+
 const params = z.strictObject({ transaction: z.string() });
 
 const ABORT_CODES: Readonly<Record<TransactionError['error'], ErrorCode>> = {
@@ -128,13 +131,13 @@ function requireTransaction(target: AdminTarget, transactionalId: string): Trans
   });
 }
 
-function toTransactionItem(transaction: TransactionView): z.output<typeof itemSchema> {
+function toTransactionItem(transaction: TransactionView): TransactionItem {
   const { transactionalId, state, producerId, producerEpoch, timeoutMs, updatedAtMs } = transaction;
   const startedAtMs = transaction.startedAtMs < 0 ? null : transaction.startedAtMs;
   return { transactionalId, state, producerId, producerEpoch, timeoutMs, startedAtMs, updatedAtMs };
 }
 
-function toTransactionDetail(transaction: TransactionView): z.output<typeof transactionSchema> {
+function toTransactionDetail(transaction: TransactionView): TransactionDetail {
   const partitions = transaction.partitions.map(({ topic, partition }) => ({ topic, partition }));
   return { ...toTransactionItem(transaction), partitions, groups: [...transaction.groups] };
 }

@@ -1,18 +1,8 @@
-import { type BridgeCondition, bridgeState } from '../../admin/forwarder-states.ts';
+import { bridgeState } from '../../admin/forwarder-states.ts';
+import type { BridgeItem } from '../../admin/mqtt/bridges.ts';
 import { addCommandGroup, addListCommand, type CommandLine } from '../subcommands.ts';
-import { formatQueued, type QueueSize } from './clients.ts';
+import { formatQueued } from './clients.ts';
 import { addResetCommand } from './reset-command.ts';
-
-interface BridgeItem extends QueueSize, BridgeCondition {
-  readonly name: string;
-  readonly url: string;
-  readonly error: string | null;
-  readonly lag: number;
-  readonly sent: number;
-  readonly received: number;
-  readonly dropped: number;
-  readonly notes?: readonly string[];
-}
 
 const EXAMPLES = `
 Examples:

@@ -1,3 +1,6 @@
+import type { BridgeItem } from '../../admin/mqtt/bridges.ts';
+import type { ClientDetail, ClientItem } from '../../admin/mqtt/clients.ts';
+import type { DeviceDetail } from '../../admin/mqtt/device-schemas.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import {
   addAdminCommand,
@@ -10,26 +13,6 @@ import {
   print,
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
-
-export interface Subscription {
-  readonly filter: string;
-  readonly qos: number;
-}
-
-export interface QueueSize {
-  readonly queued?: number;
-  readonly queuedIsEstimate?: boolean;
-}
-
-interface ClientItem {
-  readonly clientId: string;
-  readonly listener: string;
-  readonly remoteAddress: string;
-  readonly protocolVersion: string;
-  readonly connectedAtMs: number;
-  readonly subscriptions: number;
-  readonly inflight: number;
-}
 
 const HEADINGS = ['CLIENT', 'LISTENER', 'ADDRESS', 'MQTT', 'CONNECTED AT', 'SUBSCRIPTIONS', 'IN FLIGHT'];
 const EXAMPLES = `
@@ -56,8 +39,10 @@ export function addClientCommands(cli: CommandLine): void {
     .argument('<client>')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, id: string) => {
-        type Client = ClientItem & { readonly filters: readonly Subscription[] };
-        const response = await admin.request<Client>('GET', `/api/v1/mqtt/clients/${encodeURIComponent(id)}`);
+        const response = await admin.request<ClientDetail>(
+          'GET',
+          `/api/v1/mqtt/clients/${encodeURIComponent(id)}`,
+        );
         print(io, options, response, (client, columns) =>
           table(HEADINGS, [clientCells(client)], columns).concat('\n', filterTable(client.filters, columns)),
         );
@@ -88,11 +73,14 @@ function clientCells(client: ClientItem): readonly Cell[] {
   ];
 }
 
-export function formatQueued({ queued, queuedIsEstimate }: QueueSize): Cell {
+export function formatQueued({
+  queued,
+  queuedIsEstimate,
+}: Pick<BridgeItem, 'queued' | 'queuedIsEstimate'>): Cell {
   return queuedIsEstimate ? `<=${queued}` : (queued ?? null);
 }
 
-export function filterTable(filters: readonly Subscription[], columns?: number): string {
+export function filterTable(filters: DeviceDetail['subscriptions'], columns?: number): string {
   return table(
     ['FILTER', 'QOS'],
     filters.map(({ filter, qos }) => [filter, qos]),

@@ -1,4 +1,5 @@
 import { formatWait } from '../../admin/format-wait.ts';
+import type { Page } from '../../admin/http/paging.ts';
 import type { NodeClock } from '../../admin/node/clock.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
@@ -12,11 +13,6 @@ Examples:
   polylog clock accept
 `;
 
-interface ClockPage {
-  readonly items: readonly NodeClock[];
-  readonly unavailableNodes?: readonly number[];
-}
-
 export function addClockCommands(cli: CommandLine): void {
   const clock = addCommandGroup(
     cli,
@@ -29,7 +25,7 @@ export function addClockCommands(cli: CommandLine): void {
     'clock show',
   ]).action(
     adminAction(cli, async (admin, options: AdminOptions) => {
-      const page = await admin.request<ClockPage>('GET', '/api/v1/clock');
+      const page = await admin.request<Page<NodeClock>>('GET', '/api/v1/clock');
       print(cli.io, options, page, () => format(page));
       requireTrusted(page);
     }),
@@ -44,7 +40,7 @@ export function addClockCommands(cli: CommandLine): void {
     .option('--node <id>', 'only the clock of this node', parseInteger)
     .action(
       adminAction(cli, async (admin, options: AdminOptions & { node?: number }) => {
-        const page = await admin.request<ClockPage>('POST', '/api/v1/clock:accept', {
+        const page = await admin.request<Page<NodeClock>>('POST', '/api/v1/clock:accept', {
           body: { nodeId: options.node },
         });
         print(cli.io, options, page, () => format(page));
@@ -53,19 +49,19 @@ export function addClockCommands(cli: CommandLine): void {
         const missing =
           page.unavailableNodes?.find(isSelected) ?? (items.length === 0 ? options.node : undefined);
         if (missing !== undefined) throw new CommandError(`node ${missing} did not answer`);
-        requireTrusted({ items }, 'refused to accept the clock: ');
+        requireTrusted({ ...page, items }, 'refused to accept the clock: ');
       }),
     );
 }
 
-function requireTrusted({ items }: ClockPage, prefix = ''): void {
+function requireTrusted({ items }: Page<NodeClock>, prefix = ''): void {
   const problems = items.flatMap(({ nodeId, problem }) =>
     problem === null ? [] : `node ${nodeId}: ${prefix}${problem}`,
   );
   if (problems.length > 0) throw new CommandError(problems.join('\n'));
 }
 
-function format({ items, unavailableNodes = [] }: ClockPage): string {
+function format({ items, unavailableNodes = [] }: Page<NodeClock>): string {
   const nodes = items.map(({ nodeId, state, timeMs, systemTimeMs }) => [
     nodeId,
     state,

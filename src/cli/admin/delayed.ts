@@ -1,4 +1,4 @@
-import type { DelayedView, DelaySummary } from '../../../protocols/port/index.ts';
+import type { DelayedMessage, DelayedSummary } from '../../admin/delayed/routes.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import {
   addAdminCommand,
@@ -31,7 +31,7 @@ export function addDelayedCommands(cli: CommandLine): void {
   const delayed = addCommandGroup(cli, 'delayed', 'list and cancel delayed messages', EXAMPLES);
   addAdminCommand(delayed, 'status', 'show the size and state of the delay queue', ['delayed status']).action(
     adminAction(cli, async (admin, options: AdminOptions) => {
-      print(io, options, await admin.request<DelaySummary>('GET', PATH), describeQueue);
+      print(io, options, await admin.request<DelayedSummary>('GET', PATH), describeQueue);
     }),
   );
   addAdminCommand(delayed, 'list', 'list the pending messages by due time', [
@@ -45,7 +45,7 @@ export function addDelayedCommands(cli: CommandLine): void {
         printItems(
           io,
           options,
-          admin.items<DelayedView>(
+          admin.items<DelayedMessage>(
             `${PATH}/messages${queryString({ topic: options.topic, user: options.sender })}`,
           ),
           ['ID', 'DUE', 'PROTOCOL', 'TOPIC', 'USER', 'SIZE'],
@@ -66,7 +66,7 @@ export function addDelayedCommands(cli: CommandLine): void {
     .argument('<id>')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, id: string) => {
-        const message = await admin.request<DelayedView>(
+        const message = await admin.request<DelayedMessage>(
           'DELETE',
           `${PATH}/messages/${encodeURIComponent(id)}`,
         );
@@ -83,7 +83,7 @@ function describeQueue({
   cancelled,
   dropped,
   overdueReason,
-}: DelaySummary): string {
+}: DelayedSummary): string {
   const next = nextDueMs === null ? '' : `, next due ${formatTimestamp(nextDueMs)}`;
   const lines = [
     `${pending} pending (${formatByteCount(bytes)})${next}`,

@@ -1,5 +1,7 @@
 import { type Command, Option } from 'commander';
-import type { DenialItem } from '../../admin/mqtt/device-schemas.ts';
+import type { DeviceMessages } from '../../admin/devices/messages-route.ts';
+import type { Cancellation } from '../../admin/mqtt/device-cancel.ts';
+import type { DeviceDetail, DeviceItem, DeviceList } from '../../admin/mqtt/device-schemas.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import {
@@ -14,61 +16,8 @@ import {
   queryString,
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
-import { filterTable, formatQueued, type QueueSize, type Subscription } from './clients.ts';
+import { filterTable, formatQueued } from './clients.ts';
 import { addSendCommands } from './device-commands.ts';
-
-interface Connection {
-  readonly user: string | null;
-  readonly address: string | null;
-  readonly protocol: string | null;
-  readonly nodeId: number | null;
-  readonly connectedAtMs: number | null;
-  readonly disconnectedAtMs: number | null;
-  readonly disconnectReason: string | null;
-  readonly disconnectDetail: string | null;
-}
-
-interface DeviceItem extends Connection, QueueSize {
-  readonly clientId: string;
-  readonly connected: boolean;
-  readonly persistent: boolean;
-  readonly addedAtMs?: number;
-  readonly customer?: string;
-  readonly removedAtMs?: number;
-  readonly neverConnected?: boolean;
-  readonly lastSeenMs: number | null;
-  readonly reconnects: number;
-  readonly lastRefusal: { readonly reason: string } | null;
-  readonly warnings: readonly string[];
-  readonly counters: Readonly<
-    Record<'connects' | 'refusals' | 'published' | 'delivered' | 'dropped', number>
-  >;
-}
-
-interface Device extends DeviceItem {
-  readonly subscriptions: readonly Subscription[];
-  readonly will: { readonly topic: string; readonly qos: number; readonly delaySeconds: number } | null;
-  readonly connections: readonly Connection[];
-  readonly refusals: readonly { readonly atMs: number; readonly address: string; readonly reason: string }[];
-  readonly denials: readonly DenialItem[];
-}
-
-interface Delivery {
-  readonly mqttTopic: string | null;
-  readonly topic: string;
-  readonly partition: number;
-  readonly offset: number;
-  readonly timestampMs: number | null;
-  readonly receiptId: string | null;
-  readonly state: string;
-  readonly reason: string | null;
-}
-
-interface Cancellation {
-  readonly cancelled: number;
-  readonly alreadySent: number;
-  readonly retained?: number;
-}
 
 type ListOptions = AdminOptions & Partial<Record<'search' | 'byUser' | 'address' | 'state' | 'sort', string>>;
 
@@ -149,7 +98,7 @@ export function addDeviceCommands(cli: CommandLine): Command {
         let transient = 0;
         const items =
           sort === 'name'
-            ? admin.items<DeviceItem, { transient?: number }>(PATH + queryString(filters), (page) => {
+            ? admin.items<DeviceItem, DeviceList>(PATH + queryString(filters), (page) => {
                 transient = page.transient ?? 0;
               })
             : await rankedDevices(cli, admin, PATH + queryString({ ...filters, sort, limit: RANKED_MAX }));
@@ -181,7 +130,7 @@ export function addDeviceCommands(cli: CommandLine): Command {
         print(
           io,
           options,
-          await admin.request<Device>('GET', `${PATH}/${encodeURIComponent(id)}`),
+          await admin.request<DeviceDetail>('GET', `${PATH}/${encodeURIComponent(id)}`),
           formatDevice,
         );
       }),
@@ -226,11 +175,11 @@ async function printMessages(
   id: string,
 ): Promise<void> {
   const path = `${PATH}/${encodeURIComponent(id)}`;
-  const device = await admin.request<Device>('GET', path);
-  const { deliveries = [], deliveriesPartial = true } = await admin.request<{
-    deliveries?: Delivery[];
-    deliveriesPartial?: boolean;
-  }>('GET', `${path}/messages?direction=to-device`);
+  const device = await admin.request<DeviceDetail>('GET', path);
+  const { deliveries = [], deliveriesPartial = true } = await admin.request<DeviceMessages>(
+    'GET',
+    `${path}/messages?direction=to-device`,
+  );
   const headings = ['TIME', 'MQTT TOPIC', 'POSITION', 'STATE', 'REASON', 'RECEIPT ID'];
   await printItems(io, options, deliveries.toReversed(), headings, (item) => [
     formatTimestamp(item.timestampMs),
@@ -248,7 +197,7 @@ async function printMessages(
 }
 
 /** The facts that explain a message that is not in the list. */
-function describeReception(device: Device): string {
+function describeReception(device: DeviceDetail): string {
   const { connected, persistent, subscriptions, disconnectReason, warnings, lastRefusal } = device;
   const reason = warnings.includes('refused') ? `refused: ${lastRefusal!.reason}` : disconnectReason;
   const absence = device.neverConnected ? 'has never connected' : 'is offline';
@@ -269,7 +218,7 @@ function describeReception(device: Device): string {
 
 async function rankedDevices({ io }: CommandLine, admin: AdminClient, path: string): Promise<DeviceItem[]> {
   for (let requests = 1; ; requests++) {
-    const { items, partial } = await admin.request<{ items: DeviceItem[]; partial: boolean }>('GET', path);
+    const { items, partial } = await admin.request<DeviceList>('GET', path);
     if (partial && requests < RANKING_REQUESTS_MAX) continue;
     if (partial) io.err('warning: not every offline session was examined; run the command again\n');
     return items;
@@ -296,7 +245,7 @@ function deviceCells(device: DeviceItem): readonly Cell[] {
   ];
 }
 
-function formatDevice(device: Device, columns: number | undefined): string {
+function formatDevice(device: DeviceDetail, columns: number | undefined): string {
   const { counters, will, connections, refusals, subscriptions, denials } = device;
   const section = (headings: readonly string[], rows: readonly (readonly Cell[])[]) =>
     rows.length === 0 ? [] : table(headings, rows, columns);

@@ -1,3 +1,6 @@
+import type { GroupOffsets, GroupReset } from '../../admin/groups/offset-routes.ts';
+import type { GroupItem } from '../../admin/groups/routes.ts';
+import type { ConsumedPartition } from '../../admin/http/consumed-partition.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { collect } from '../arguments.ts';
 import {
@@ -11,49 +14,6 @@ import {
   printItems,
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
-
-interface GroupItem {
-  readonly groupId: string;
-  readonly state: string;
-  readonly protocolType: string;
-  readonly protocol: string | null;
-  readonly members: number;
-  readonly lag?: number;
-  readonly uncommittedRecords?: number;
-}
-
-interface ConsumedPartition {
-  readonly topic: string;
-  readonly partition: number;
-  readonly committed: number | null;
-  readonly logEnd: number | null;
-  readonly lag: number | null;
-  readonly committedAtMs: number | null;
-  readonly clientId: string | null;
-  readonly host: string | null;
-}
-
-interface GroupOffsets {
-  readonly groupId: string;
-  readonly state: string;
-  readonly partitions: readonly ConsumedPartition[];
-  readonly uncommittedPartitions?: readonly {
-    readonly topic: string;
-    readonly partition: number;
-    readonly records: number;
-  }[];
-}
-
-interface OffsetResetResult {
-  readonly groupId: string;
-  readonly dryRun: boolean;
-  readonly partitions: readonly {
-    readonly topic: string;
-    readonly partition: number;
-    readonly before: number | null;
-    readonly after: number | null;
-  }[];
-}
 
 interface ResetOptions extends AdminOptions {
   readonly to: string;
@@ -139,7 +99,7 @@ export function addGroupCommands(cli: CommandLine): void {
           ...(topic === undefined ? {} : { topics: topic }),
           ...(dryRun === true ? { dryRun } : {}),
         };
-        const response = await admin.request<OffsetResetResult>('POST', `${groupPath(group)}/offsets:reset`, {
+        const response = await admin.request<GroupReset>('POST', `${groupPath(group)}/offsets:reset`, {
           body,
         });
         print(io, options, response, ({ partitions }, columns) =>

@@ -1,3 +1,4 @@
+import type { Liveness, Readiness } from '../../admin/node/health.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { addAdminCommand, adminAction, type CommandLine, print } from '../subcommands.ts';
@@ -17,11 +18,11 @@ export function addHealthCommand(cli: CommandLine): void {
     .action(
       adminAction(cli, async (admin, options: AdminOptions & { readonly live?: boolean }) => {
         if (options.live === true) {
-          const liveness = await admin.request<{ readonly live: true }>('GET', '/health/live');
+          const liveness = await admin.request<Liveness>('GET', '/health/live');
           print(cli.io, options, liveness, () => 'live\n');
           return;
         }
-        const response = await admin.request<{ readonly ready: boolean }>('GET', '/health/ready');
+        const response = await admin.request<Readiness>('GET', '/health/ready');
         if (!response.ready) throw new CommandError('the hub is not ready');
         print(cli.io, options, response, () => 'ready\n');
       }),

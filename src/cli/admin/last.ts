@@ -1,3 +1,4 @@
+import type { LastValueItem, LastValuePage } from '../../admin/mqtt/last-values.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import {
   addAdminCommand,
@@ -8,14 +9,6 @@ import {
   queryString,
 } from '../subcommands.ts';
 
-interface LastItem {
-  readonly topic: string;
-  readonly timestampMs: number;
-  readonly value: string;
-  readonly valueEncoding: string;
-  readonly decodedValue?: { readonly format?: string; readonly text?: string; readonly warning?: string };
-}
-
 interface SparkplugPayload {
   readonly values: Readonly<Record<string, unknown>>;
   readonly metrics: readonly {
@@ -23,11 +16,6 @@ interface SparkplugPayload {
     readonly timestamp?: number;
     readonly isHistorical?: boolean;
   }[];
-}
-
-interface LastPage {
-  readonly items: readonly LastItem[];
-  readonly partialReason: string | null;
 }
 
 const WARNINGS: Readonly<Record<string, string>> = {
@@ -53,7 +41,7 @@ export function addLastCommand(cli: CommandLine): void {
       adminAction(cli, async (admin, options: AdminOptions, filter: string) => {
         const reasons = new Set<string>();
         let isEmpty = true;
-        const items = admin.items<LastItem, LastPage>(
+        const items = admin.items<LastValueItem, LastValuePage>(
           `/api/v1/mqtt/last-values${queryString({ filter, decode: 'text' })}`,
           (page) => {
             isEmpty &&= page.items.length === 0;
@@ -90,7 +78,7 @@ function formatValue({
   value,
   valueEncoding,
   decodedValue,
-}: Omit<LastItem, 'topic' | 'timestampMs'>): string {
+}: Omit<LastValueItem, 'topic' | 'timestampMs'>): string {
   if (decodedValue?.text === undefined) return valueEncoding === 'utf8' ? value : `${valueEncoding}:${value}`;
   return decodedValue.format === 'sparkplug-b' ? formatMetrics(decodedValue.text) : decodedValue.text;
 }

@@ -1,3 +1,4 @@
+import type { MappingRule, ResolvedMapping } from '../../admin/mqtt/mappings.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import {
   addAdminCommand,
@@ -22,18 +23,6 @@ interface ResolveOptions extends AdminOptions {
   readonly key?: string;
 }
 
-interface Mapping {
-  readonly index: number;
-  readonly match: string;
-  readonly preset: string | null;
-  readonly topic: string | null;
-  readonly key: string;
-  readonly qos: number;
-  readonly retain: string;
-  readonly direction: string;
-  readonly from: string | null;
-}
-
 export function addMappingCommands(cli: CommandLine): void {
   const { io } = cli;
   const mapping = addCommandGroup(
@@ -50,7 +39,7 @@ export function addMappingCommands(cli: CommandLine): void {
       printItems(
         io,
         options,
-        admin.items<Mapping>('/api/v1/mappings'),
+        admin.items<MappingRule>('/api/v1/mappings'),
         ['RULE', 'MATCH', 'TOPIC', 'KEY', 'QOS', 'RETAIN', 'DIRECTION', 'SOURCE'],
         ({ index, match, topic, preset, key, qos, retain, direction, from }) => [
           index,
@@ -82,7 +71,7 @@ export function addMappingCommands(cli: CommandLine): void {
               ? { filter: name }
               : { topic: name };
         const path = '/api/v1/mappings:resolve';
-        const response = await admin.request<Readonly<Record<string, unknown>>>('POST', path, { body });
+        const response = await admin.request<ResolvedMapping>('POST', path, { body });
         print(io, options, response, formatResolvedMapping);
       }),
     );

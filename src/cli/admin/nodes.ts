@@ -1,5 +1,5 @@
 // `polylog nodes`.
-import type { ClusterStatus } from '../../admin/node/cluster.ts';
+import type { ClusterNode, ClusterStatus } from '../../admin/node/cluster.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
 import { CommandError } from '../command-error.ts';
@@ -12,8 +12,6 @@ import {
   printItems,
 } from '../subcommands.ts';
 import { DRY_RUN, NO_WAIT, type OperationOptions, waitWithProgress } from './operation.ts';
-
-type NodeStatus = ClusterStatus['nodes'][number];
 
 const EXAMPLES = `
 Examples:
@@ -36,7 +34,7 @@ export const NODE_HEADINGS = [
   'CONDITIONS',
 ];
 
-export const nodeCells = (node: NodeStatus) => [
+export const nodeCells = (node: ClusterNode) => [
   node.nodeId,
   node.state,
   node.rack,
@@ -48,7 +46,7 @@ export const nodeCells = (node: NodeStatus) => [
   conditionsOf(node).join(',') || null,
 ];
 
-function conditionsOf({ conditions, unreachableNodes }: NodeStatus): string[] {
+function conditionsOf({ conditions, unreachableNodes }: ClusterNode): string[] {
   return [...conditions, ...unreachableNodes.map((nodeId) => `no-link-to-${nodeId}`)];
 }
 
@@ -67,7 +65,7 @@ export function addNodeCommands(cli: CommandLine): void {
     verb: string,
     done: string,
     description: string,
-    describeRemaining?: (node: NodeStatus) => string | undefined,
+    describeRemaining?: (node: ClusterNode) => string | undefined,
   ) =>
     addAdminCommand(group, verb, description, [`nodes ${verb} 2 --dry-run`, `nodes ${verb} 2`])
       .argument('<id>', 'node id', parseInteger)

@@ -2,6 +2,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { PartitionName } from '../../../protocols/port/index.ts';
 import type { Elections, PartitionMoves, Reassignments } from '../../admin/node/operations.ts';
+import type { PartitionItem } from '../../admin/node/replicas.ts';
 import { parseSize } from '../../config/units.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { parsePositiveInteger } from '../arguments.ts';
@@ -19,16 +20,6 @@ import {
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { table } from '../terminal/table.ts';
 import { DRY_RUN, NO_WAIT, type OperationOptions, parseNodeIds, waitWithProgress } from './operation.ts';
-
-interface PartitionItem extends PartitionName {
-  readonly leader: number | null;
-  readonly logEnd: number | null;
-  readonly replicas: readonly {
-    readonly nodeId: number;
-    readonly inSync: boolean;
-    readonly lag: number | null;
-  }[];
-}
 
 interface MoveOptions extends OperationOptions {
   readonly rate?: number;

@@ -1,11 +1,13 @@
 import { InvalidArgumentError } from 'commander';
+import type { Page } from '../../admin/http/paging.ts';
 import type {
-  GivenUpView,
-  QueueSetting,
-  QueueSummary,
-  QueueView,
+  Dismissed,
+  QueueDetail,
+  QueueGivenUp,
+  QueueItem,
+  QueueSettings,
   Redriven,
-} from '../../../protocols/port/index.ts';
+} from '../../admin/queues/schemas.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { parsePositiveInteger } from '../arguments.ts';
@@ -39,7 +41,7 @@ export function addQueueCommands(cli: CommandLine): void {
 
   addAdminCommand(queues, 'list', 'list queues with their backlog and members', ['queues list']).action(
     adminAction(cli, (admin, options: AdminOptions) =>
-      printItems(io, options, admin.items<QueueSummary>('/api/v1/queues'), HEADINGS, queueCells),
+      printItems(io, options, admin.items<QueueItem>('/api/v1/queues'), HEADINGS, queueCells),
     ),
   );
 
@@ -49,10 +51,9 @@ export function addQueueCommands(cli: CommandLine): void {
     .argument('<queue>', 'queue name')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, name: string) => {
-        const queue = await admin.request<Queue>('GET', queuePath(name));
+        const queue = await admin.request<QueueDetail>('GET', queuePath(name));
         const path = `${queuePath(name)}/given-up${queryString({ limit: DESCRIBED_GIVEN_UP_MAX })}`;
-        const page =
-          queue.givenUp > 0 ? await admin.request<{ items: GivenUpView[] }>('GET', path) : undefined;
+        const page = queue.givenUp > 0 ? await admin.request<Page<QueueGivenUp>>('GET', path) : undefined;
         print(io, options, queue, (_queue, columns) => formatQueue(queue, page?.items ?? [], columns));
       }),
     );
@@ -66,7 +67,7 @@ export function addQueueCommands(cli: CommandLine): void {
         printItems(
           io,
           options,
-          admin.items<GivenUpView>(`${queuePath(name)}/given-up`),
+          admin.items<QueueGivenUp>(`${queuePath(name)}/given-up`),
           GIVEN_UP_HEADINGS,
           givenUpCells,
         ),
@@ -82,12 +83,12 @@ export function addQueueCommands(cli: CommandLine): void {
     .action(
       adminAction(cli, async (admin, options: AdminOptions & { deadLetters?: true }, name: string) => {
         const path = `${queuePath(name)}/given-up`;
-        const queue = options.deadLetters && (await admin.request<Queue>('GET', queuePath(name)));
+        const queue = options.deadLetters && (await admin.request<QueueDetail>('GET', queuePath(name)));
         const reply = await (queue
-          ? admin.request<{ count: number }>('POST', `${path}:dismiss`, {
+          ? admin.request<Dismissed>('POST', `${path}:dismiss`, {
               body: { deadLetters: queue.deadLetterRange },
             })
-          : admin.request<{ count: number }>('DELETE', path));
+          : admin.request<Dismissed>('DELETE', path));
         print(io, options, reply, ({ count }) => `Records dismissed: ${count}.\n`);
       }),
     );
@@ -102,8 +103,8 @@ export function addQueueCommands(cli: CommandLine): void {
       adminAction(cli, async (admin, options: AdminOptions, name: string, changes: Changes) => {
         const path = `${queuePath(name)}/settings`;
         const reply = await (changes.length === 0
-          ? admin.request<Settings>('GET', path)
-          : admin.request<Settings>('PATCH', path, { body: { settings: Object.fromEntries(changes) } }));
+          ? admin.request<QueueSettings>('GET', path)
+          : admin.request<QueueSettings>('PATCH', path, { body: { settings: Object.fromEntries(changes) } }));
         print(io, options, reply, ({ settings }, columns) =>
           table(
             ['SETTING', 'VALUE', 'SOURCE'],
@@ -145,13 +146,7 @@ export function addQueueCommands(cli: CommandLine): void {
 
 const DESCRIBED_GIVEN_UP_MAX = 10;
 
-type Queue = QueueView & { readonly warning?: string | null };
-
 type Changes = readonly (readonly [name: string, value: string | null])[];
-
-interface Settings {
-  readonly settings: readonly QueueSetting[];
-}
 
 function parseSetting(text: string, previous: Changes = []): Changes {
   const at = text.indexOf('=');
@@ -175,7 +170,7 @@ const HEADINGS = [
 ];
 const GIVEN_UP_HEADINGS = ['TOPIC', 'PARTITION', 'OFFSET', 'DELIVERIES', 'CAUSE'];
 
-const givenUpCells = ({ topic, partition, offset, deliveryCount, cause }: GivenUpView) => [
+const givenUpCells = ({ topic, partition, offset, deliveryCount, cause }: QueueGivenUp) => [
   topic,
   partition,
   offset,
@@ -183,7 +178,7 @@ const givenUpCells = ({ topic, partition, offset, deliveryCount, cause }: GivenU
   cause,
 ];
 
-function queueCells(queue: QueueSummary) {
+function queueCells(queue: QueueItem) {
   const { name, filter, backlog, inFlight, oldestTimestampMs, kafkaMembers, mqttMembers, problem } = queue;
   return [
     name,
@@ -199,7 +194,7 @@ function queueCells(queue: QueueSummary) {
   ];
 }
 
-function formatQueue(queue: Queue, givenUp: readonly GivenUpView[], columns?: number): string {
+function formatQueue(queue: QueueDetail, givenUp: readonly QueueGivenUp[], columns?: number): string {
   const { accepted, released, expired, deadLettered, discarded, removed, forgotten } = queue.counts;
   return [
     table(HEADINGS, [queueCells(queue)], columns),

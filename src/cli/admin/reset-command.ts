@@ -1,5 +1,6 @@
 // The `reset` subcommand of sinks and bridges.
 import type { Command } from 'commander';
+import type { CursorReset } from '../../admin/groups/cursor-reset.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { collect } from '../arguments.ts';
 import { addAdminCommand, adminAction, type CommandLine, print } from '../subcommands.ts';
@@ -9,16 +10,6 @@ export interface ResetOptions extends AdminOptions {
   readonly to: string;
   readonly topic?: readonly string[];
   readonly dryRun?: boolean;
-}
-
-interface ResetResult {
-  readonly dryRun: boolean;
-  readonly partitions: readonly {
-    readonly topic: string;
-    readonly partition: number;
-    readonly before: number;
-    readonly after: number;
-  }[];
 }
 
 interface ResetSubject {
@@ -44,7 +35,7 @@ export function addResetCommand(
     .action(
       adminAction(cli, async (admin, { to, topic, dryRun, ...options }: ResetOptions, name: string) => {
         const body = { to, topics: topic, dryRun };
-        const result = await admin.request<ResetResult>('POST', `${resourcePath(name)}:reset`, { body });
+        const result = await admin.request<CursorReset>('POST', `${resourcePath(name)}:reset`, { body });
         print(cli.io, options, result, ({ partitions }, columns) =>
           table(
             ['TOPIC', 'PARTITION', 'BEFORE', result.dryRun ? 'AFTER (DRY RUN)' : 'AFTER'],

@@ -1,3 +1,4 @@
+import type { ClearedRetained, RetainedItem } from '../../admin/mqtt/retained.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import {
   addAdminCommand,
@@ -10,15 +11,6 @@ import {
   printItems,
   queryString,
 } from '../subcommands.ts';
-
-interface RetainedItem {
-  readonly topic: string;
-  readonly qos: number;
-  readonly bytes: number;
-  readonly timestampMs: number;
-  readonly expiresAtMs: number | null;
-  readonly value: string;
-}
 
 const EXAMPLES = `
 Examples:
@@ -61,7 +53,7 @@ export function addRetainedCommands(cli: CommandLine): void {
     .action(
       adminAction(cli, async (admin, options: AdminOptions, filter: string) => {
         const path = `/api/v1/mqtt/retained${queryString({ filter })}`;
-        const response = await admin.request<{ readonly cleared: number }>('DELETE', path);
+        const response = await admin.request<ClearedRetained>('DELETE', path);
         print(io, options, response, ({ cleared }) => `${cleared} cleared\n`);
       }),
     );

@@ -1,19 +1,15 @@
+import type { Page } from '../../admin/http/paging.ts';
 import type { NodeScrub } from '../../admin/node/scrub.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { addAdminCommand, adminAction, type CommandLine, print } from '../subcommands.ts';
 import { table } from '../terminal/table.ts';
 
-interface ScrubPage {
-  readonly items: readonly NodeScrub[];
-  readonly unavailableNodes?: readonly number[];
-}
-
 export function addScrubCommand(cli: CommandLine): void {
   const description = 'show the background verification of the logs; fails if a segment is damaged';
   addAdminCommand(cli.program, 'scrub', description, ['scrub', 'scrub --output json']).action(
     adminAction(cli, async (admin, options: AdminOptions) => {
-      const page = await admin.request<ScrubPage>('GET', '/api/v1/scrub');
+      const page = await admin.request<Page<NodeScrub>>('GET', '/api/v1/scrub');
       print(cli.io, options, page, () => format(page));
       const damaged = page.items.reduce((sum, { damagedSegments }) => sum + damagedSegments, 0);
       if (damaged > 0) throw new CommandError(`damaged segments: ${damaged}`);
@@ -21,7 +17,7 @@ export function addScrubCommand(cli: CommandLine): void {
   );
 }
 
-function format({ items, unavailableNodes = [] }: ScrubPage): string {
+function format({ items, unavailableNodes = [] }: Page<NodeScrub>): string {
   const nodes = items.map(({ nodeId, state, progress, completedAtMs, damagedSegments }) => [
     nodeId,
     progress === null ? state : `${state} (${Math.floor(100 * progress)}%)`,

@@ -1,3 +1,4 @@
+import type { MqttSession, SessionItem } from '../../admin/mqtt/sessions.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import {
   addAdminCommand,
@@ -10,23 +11,8 @@ import {
   print,
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
-import { filterTable, formatQueued, type QueueSize, type Subscription } from './clients.ts';
+import { filterTable, formatQueued } from './clients.ts';
 import { lagTable } from './groups.ts';
-
-interface SessionItem {
-  readonly clientId: string;
-  readonly connected: boolean;
-  readonly expiresAtMs: number | null;
-  readonly subscriptions: number;
-  readonly inflight: number;
-}
-
-interface Session extends SessionItem, QueueSize {
-  readonly lostToRetention: number;
-  readonly hasUnknownLoss?: boolean;
-  readonly filters: readonly Subscription[];
-  readonly partitions: Parameters<typeof lagTable>[0];
-}
 
 const HEADINGS = ['CLIENT', 'CONNECTED', 'EXPIRES', 'SUBSCRIPTIONS', 'IN FLIGHT'];
 const LAG_NOTE = 'LAG includes records that match no subscription. QUEUED counts the waiting messages.\n';
@@ -54,7 +40,7 @@ export function addSessionCommands(cli: CommandLine): void {
     .argument('<client>')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, id: string) => {
-        const response = await admin.request<Session>(
+        const response = await admin.request<MqttSession>(
           'GET',
           `/api/v1/mqtt/sessions/${encodeURIComponent(id)}`,
         );
@@ -93,7 +79,7 @@ function sessionCells({
   return [clientId, connected ? 'yes' : 'no', formatTimestamp(expiresAtMs), subscriptions, inflight];
 }
 
-function formatLost({ lostToRetention, hasUnknownLoss }: Session): number | string {
+function formatLost({ lostToRetention, hasUnknownLoss }: MqttSession): number | string {
   if (hasUnknownLoss !== true) return lostToRetention;
   return lostToRetention === 0 ? 'unknown' : `at least ${lostToRetention}`;
 }

@@ -1,10 +1,7 @@
-import type {
-  SinkRejection,
-  SinkTestRecord,
-  SinkTestResult,
-  SinkView,
-} from '../../../protocols/port/index.ts';
+import type { SinkTestRecord } from '../../../protocols/port/index.ts';
 import { sinkState } from '../../admin/forwarder-states.ts';
+import type { GivenUpCount, SinkGivenUp } from '../../admin/sinks/given-up-routes.ts';
+import type { SinkItem, SinkRelease, SinkTest } from '../../admin/sinks/routes.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { collect, parsePositiveInteger } from '../arguments.ts';
@@ -23,16 +20,6 @@ import {
 import { table } from '../terminal/table.ts';
 import { addResetCommand, type ResetOptions } from './reset-command.ts';
 
-interface ReleaseResult {
-  readonly dryRun: boolean;
-  readonly partitions: readonly {
-    readonly topic: string;
-    readonly partition: number;
-    readonly offset: number;
-    readonly records: number;
-  }[];
-}
-
 const EXAMPLES = `
 Examples:
   polylog sinks list
@@ -49,7 +36,7 @@ export function addSinkCommands(cli: CommandLine): void {
   const { io } = cli;
   const sinks = addCommandGroup(cli, 'sinks', 'show, test, pause, reset and repair sinks', EXAMPLES);
 
-  addListCommand<SinkView>(cli, sinks, {
+  addListCommand<SinkItem>(cli, sinks, {
     description: 'list sinks with their state and lag',
     nameField: 'name',
     path: '/api/v1/sinks',
@@ -75,7 +62,7 @@ export function addSinkCommands(cli: CommandLine): void {
     .argument('<sink>')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, sink: string) => {
-        const result = await admin.request<SinkTestResult>('POST', `${sinkPath(sink)}:test`);
+        const result = await admin.request<SinkTest>('POST', `${sinkPath(sink)}:test`);
         const message = escapeControlCharacters(result.message);
         print(
           io,
@@ -123,7 +110,7 @@ export function addSinkCommands(cli: CommandLine): void {
         cli,
         async (admin, { topic, dryRun, ...options }: Omit<ResetOptions, 'to'>, sink: string) => {
           const body = { topics: topic, dryRun };
-          const result = await admin.request<ReleaseResult>('POST', `${sinkPath(sink)}:release`, { body });
+          const result = await admin.request<SinkRelease>('POST', `${sinkPath(sink)}:release`, { body });
           print(io, options, result, ({ partitions }, columns) =>
             partitions.length === 0
               ? 'The sink holds no rejected records.\n'
@@ -146,7 +133,7 @@ export function addSinkCommands(cli: CommandLine): void {
         printItems(
           io,
           options,
-          admin.items<Omit<SinkRejection, 'atMs'>>(`${sinkPath(sink)}/given-up`),
+          admin.items<SinkGivenUp>(`${sinkPath(sink)}/given-up`),
           ['TOPIC', 'PARTITION', 'OFFSET', 'REASON'],
           ({ topic, partition, offset, reason }) => [topic, partition, offset, reason],
         ),
@@ -162,7 +149,7 @@ export function addSinkCommands(cli: CommandLine): void {
     .action(
       adminAction(cli, async (admin, options: AdminOptions & { limit?: number }, sink: string) => {
         const query = queryString({ limit: options.limit });
-        const reply = await admin.request<{ count: number }>('POST', `${sinkPath(sink)}:redrive${query}`);
+        const reply = await admin.request<GivenUpCount>('POST', `${sinkPath(sink)}:redrive${query}`);
         print(io, options, reply, ({ count }) => `Records to be sent again: ${count}.\n`);
       }),
     );
@@ -173,7 +160,7 @@ export function addSinkCommands(cli: CommandLine): void {
     .argument('<sink>')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, sink: string) => {
-        const reply = await admin.request<{ count: number }>('DELETE', `${sinkPath(sink)}/given-up`);
+        const reply = await admin.request<GivenUpCount>('DELETE', `${sinkPath(sink)}/given-up`);
         print(io, options, reply, ({ count }) => `Records dismissed: ${count}.\n`);
       }),
     );
@@ -202,7 +189,7 @@ function triedRecordsText(records: readonly SinkTestRecord[], columns: Parameter
   return (cells.length === 0 ? '' : table(['RECORD', ...names], cells, columns)) + errors.join('');
 }
 
-function* notesOf(sink: SinkView): Generator<string> {
+function* notesOf(sink: SinkItem): Generator<string> {
   const { partitions, topics, error, lastError, lastRejection: rejection } = sink;
   const unmatched = partitions === 0 ? topics : (sink.unmatchedTopics ?? []);
   if (unmatched.length > 0) yield `No topic matches ${unmatched.join(', ')} yet.`;

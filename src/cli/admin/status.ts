@@ -1,27 +1,10 @@
+import type { Page } from '../../admin/http/paging.ts';
+import type { Overview } from '../../admin/monitoring/overview-routes.ts';
+import type { Problem } from '../../admin/monitoring/problems.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { addAdminCommand, adminAction, type CommandLine, formatByteCount, print } from '../subcommands.ts';
-
-interface Overview {
-  readonly topics: number;
-  readonly records: number;
-  readonly logBytes: number;
-  readonly disk: { readonly usableBytes: number } | null;
-  /** Null for ten minutes after a start. */
-  readonly flushedBytesPerDay: number | null;
-  readonly connections: { readonly kafka: number; readonly mqtt: number };
-}
-
-interface Problems {
-  readonly items: readonly {
-    readonly severity: 'error' | 'warning';
-    readonly message: string;
-    readonly link: string;
-    readonly nodeId?: number;
-  }[];
-  readonly unavailableNodes?: readonly number[];
-}
 
 const EXAMPLES = `
 Examples:
@@ -35,7 +18,7 @@ export function addStatusCommand(cli: CommandLine): void {
   addAdminCommand(cli.program, 'status', 'show totals and current problems', EXAMPLES).action(
     adminAction(cli, async (admin, options: AdminOptions) => {
       const overview = await admin.request<Overview>('GET', '/api/v1/overview');
-      const problems = await admin.request<Problems>('GET', '/api/v1/problems');
+      const problems = await admin.request<Page<Problem>>('GET', '/api/v1/problems');
       const { items, unavailableNodes } = problems;
       print(cli.io, options, { ...overview, problems: items, unavailableNodes }, () =>
         [...totalLines(overview), '', ...problemLines(problems, admin.baseUrl)]
@@ -70,7 +53,7 @@ function describeWrites(bytesPerDay: number | null): string {
     : `about ${formatByteCount(bytesPerDay)} per day`;
 }
 
-function problemLines({ items, unavailableNodes }: Problems, baseUrl: string): string[] {
+function problemLines({ items, unavailableNodes }: Page<Problem>, baseUrl: string): string[] {
   if (items.length === 0) return [`No problems${unavailableNodes ? ' on the nodes that responded' : ''}.`];
   return items.flatMap(({ severity, nodeId, message, link }) => [
     `${severity}: ${nodeId === undefined ? '' : `node ${nodeId}: `}${message}`,

@@ -1,7 +1,8 @@
 // `polylog users tokens`: manages API tokens.
 import { type Command, InvalidArgumentError } from 'commander';
 import { parseDuration } from '../../../storage/base/time-spec.ts';
-import type { TokenItem } from '../../admin/security/users.ts';
+import type { Page } from '../../admin/http/paging.ts';
+import type { CreatedToken, TokenItem } from '../../admin/security/users.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import {
   addAdminCommand,
@@ -38,7 +39,7 @@ export function addTokenCommands(cli: CommandLine, users: Command): void {
       adminAction(cli, async (admin, options: CreateOptions, user: string) => {
         const { label, expires } = options;
         const body = { label, expiresAtMs: expires === undefined ? null : Date.now() + expires };
-        const response = await admin.request<{ token: string }>('POST', `${userPath(user)}/tokens`, { body });
+        const response = await admin.request<CreatedToken>('POST', `${userPath(user)}/tokens`, { body });
         print(io, options, response, ({ token }) => `${token}\n`);
       }),
     );
@@ -49,7 +50,7 @@ export function addTokenCommands(cli: CommandLine, users: Command): void {
     .argument('<user>')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, user: string) => {
-        const { items } = await admin.request<{ items: TokenItem[] }>('GET', `${userPath(user)}/tokens`);
+        const { items } = await admin.request<Page<TokenItem>>('GET', `${userPath(user)}/tokens`);
         await printItems(io, options, items, HEADINGS, (token) => [
           token.id,
           token.label,

@@ -1,7 +1,9 @@
 // `polylog topics` and `polylog offsets`.
 
 import { InvalidArgumentError } from 'commander';
-import type { ValidationStatus } from '../../../protocols/port/index.ts';
+import type { TopicOffsets } from '../../admin/topics/offset-routes.ts';
+import type { TopicValidation } from '../../admin/topics/validation-routes.ts';
+import type { TopicDetail, TopicItem } from '../../admin/topics/views.ts';
 import { DURATION_EXAMPLES, parseDuration, parseSize, SIZE_EXAMPLES } from '../../config/units.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
@@ -21,23 +23,6 @@ import {
 } from '../subcommands.ts';
 import { EXIT } from '../terminal/cli-io.ts';
 import { table } from '../terminal/table.ts';
-
-interface TopicItem {
-  readonly topic: string;
-  readonly topicId: string;
-  readonly partitions: number;
-  readonly internal: boolean;
-  readonly declared: boolean;
-  readonly uncompressedBytes: number;
-  readonly cleanupPolicy: string;
-  readonly bytes: number;
-  readonly segments: number;
-  readonly records: number;
-}
-
-interface Topic extends TopicItem {
-  readonly config: readonly { readonly name: string; readonly value: string; readonly source: string }[];
-}
 
 const EXAMPLES = `
 Examples:
@@ -70,12 +55,12 @@ export function addTopicCommands(cli: CommandLine): void {
     .argument('<topic>')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, name: string) => {
-        const topic = await admin.request<Topic>('GET', topicPath(name));
+        const topic = await admin.request<TopicDetail>('GET', topicPath(name));
         print(io, options, topic, formatTopic);
         if (options.output === 'json') return;
-        const offsets = await admin.request<Offsets>('GET', `${topicPath(name)}/offsets?at=latest`);
+        const offsets = await admin.request<TopicOffsets>('GET', `${topicPath(name)}/offsets?at=latest`);
         const partitions = offsets.partitions.map((partition) => ({ ...partition, at: [] }));
-        io.out(`\n${offsetsTable({ partitions }, io.columns)}`);
+        io.out(`\n${offsetsTable({ ...offsets, partitions }, io.columns)}`);
       }),
     );
 
@@ -95,7 +80,7 @@ export function addTopicCommands(cli: CommandLine): void {
       adminAction(cli, async (admin, options: CreateOptions, topic: string) => {
         const { partitions, replicationFactor, config = {} } = options;
         const body = { topic, partitions, replicationFactor, config };
-        const response = await admin.request<Topic>('POST', '/api/v1/topics', { body });
+        const response = await admin.request<TopicDetail>('POST', '/api/v1/topics', { body });
         print(io, options, response, changeFormatter(Object.keys(config)));
       }),
     );
@@ -112,7 +97,7 @@ export function addTopicCommands(cli: CommandLine): void {
         const config = { ...options.config, ...options.unset };
         if (Object.keys(config).length === 0)
           throw new CommandError('Nothing to change. Use --config or --unset.', EXIT.usage);
-        const response = await admin.request<Topic>('PATCH', topicPath(name), { body: { config } });
+        const response = await admin.request<TopicDetail>('PATCH', topicPath(name), { body: { config } });
         print(io, options, response, changeFormatter(Object.keys(config)));
       }),
     );
@@ -124,7 +109,7 @@ export function addTopicCommands(cli: CommandLine): void {
     .argument('<count>', 'new total partition count', parseInteger)
     .action(
       adminAction(cli, async (admin, options: AdminOptions, name: string, count: number) => {
-        const response = await admin.request<Topic>('POST', `${topicPath(name)}/partitions`, {
+        const response = await admin.request<TopicDetail>('POST', `${topicPath(name)}/partitions`, {
           body: { count },
         });
         print(io, options, response, changeFormatter([]));
@@ -161,14 +146,6 @@ export function addTopicCommands(cli: CommandLine): void {
   });
 }
 
-interface TopicValidation extends ValidationStatus {
-  readonly topic: string;
-  readonly subject: string;
-  readonly strategy?: string;
-  readonly bindings?: readonly { readonly mqtt: string; readonly subject: string }[];
-  readonly checksUnbound?: true;
-}
-
 function validationCells(row: TopicValidation): string[] {
   const { lastFailure, lastNotKept } = row;
   const counts = [row.valid, row.invalid, row.unavailable, row.kept, row.notKept].map(String);
@@ -197,23 +174,6 @@ interface AlterOptions extends AdminOptions {
   readonly unset?: Readonly<Record<string, null>>;
 }
 
-interface Offsets {
-  readonly partitions: readonly {
-    readonly partition: number;
-    readonly logStart: number;
-    readonly logEnd: number;
-    readonly highWatermark: number;
-    readonly lastStable: number;
-    readonly bytes: number;
-    readonly at: readonly {
-      readonly query: string;
-      readonly offset: number;
-      readonly recordTimestampMs: number | null;
-      readonly reason: string;
-    }[];
-  }[];
-}
-
 const OFFSET_EXAMPLES = `
 Examples:
   polylog offsets telemetry
@@ -239,7 +199,7 @@ export function addOffsetsCommand(cli: CommandLine): void {
         cli,
         async (admin, options: AdminOptions & { at?: string; partition?: string }, name: string) => {
           const { at, partition } = options;
-          const response = await admin.request<Offsets>(
+          const response = await admin.request<TopicOffsets>(
             'GET',
             `${topicPath(name)}/offsets${queryString({ at, partition })}`,
           );
@@ -249,7 +209,7 @@ export function addOffsetsCommand(cli: CommandLine): void {
     );
 }
 
-function offsetsTable({ partitions }: Offsets, columns?: number): string {
+function offsetsTable({ partitions }: TopicOffsets, columns?: number): string {
   const queries = partitions[0]?.at.map((row) => row.query.toUpperCase()) ?? [];
   const rows = partitions.map((row) => [
     row.partition,
@@ -280,7 +240,7 @@ function topicCells(item: TopicItem) {
   return [topic, partitions, records, formatByteCount(bytes), cleanupPolicy, managedBy];
 }
 
-function formatTopic(topic: Topic, columns?: number): string {
+function formatTopic(topic: TopicDetail, columns?: number): string {
   const config = topic.config.map(({ name, value, source }) => [name, value, source]);
   const uncompressed =
     topic.uncompressedBytes > topic.bytes
@@ -294,7 +254,7 @@ function formatTopic(topic: Topic, columns?: number): string {
 
 /** Returns a formatter that shows only the named configs. */
 function changeFormatter(names: readonly string[]) {
-  return (topic: Topic, columns?: number): string =>
+  return (topic: TopicDetail, columns?: number): string =>
     formatTopic({ ...topic, config: topic.config.filter(({ name }) => names.includes(name)) }, columns);
 }
 

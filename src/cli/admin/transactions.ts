@@ -1,3 +1,4 @@
+import type { TransactionDetail, TransactionItem } from '../../admin/transactions/routes.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import {
   addAdminCommand,
@@ -9,21 +10,6 @@ import {
   printItems,
 } from '../subcommands.ts';
 import { table } from '../terminal/table.ts';
-
-interface TransactionItem {
-  readonly transactionalId: string;
-  readonly state: string;
-  readonly producerId: number;
-  readonly producerEpoch: number;
-  readonly timeoutMs: number;
-  readonly startedAtMs: number | null;
-  readonly updatedAtMs: number;
-}
-
-interface Transaction extends TransactionItem {
-  readonly partitions: readonly { readonly topic: string; readonly partition: number }[];
-  readonly groups: readonly string[];
-}
 
 const EXAMPLES = `
 Examples:
@@ -61,7 +47,12 @@ export function addTransactionCommands(cli: CommandLine): void {
     .argument('<id>', 'transactional id')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, id: string) =>
-        print(io, options, await admin.request<Transaction>('GET', transactionPath(id)), formatTransaction),
+        print(
+          io,
+          options,
+          await admin.request<TransactionDetail>('GET', transactionPath(id)),
+          formatTransaction,
+        ),
       ),
     );
 
@@ -74,7 +65,7 @@ export function addTransactionCommands(cli: CommandLine): void {
         print(
           io,
           options,
-          await admin.request<Transaction>('POST', `${transactionPath(id)}:abort`),
+          await admin.request<TransactionDetail>('POST', `${transactionPath(id)}:abort`),
           formatTransaction,
         ),
       ),
@@ -98,7 +89,7 @@ function transactionCells(item: TransactionItem) {
   ];
 }
 
-function formatTransaction(transaction: Transaction, columns?: number): string {
+function formatTransaction(transaction: TransactionDetail, columns?: number): string {
   const participants = [
     ...transaction.partitions.map(({ topic, partition }) => ['topic', `${topic}:${partition}`]),
     ...transaction.groups.map((group) => ['group', group]),

@@ -1,4 +1,6 @@
 // `polylog volumes`: shows the volume pool and moves partitions within it.
+
+import type { Page } from '../../admin/http/paging.ts';
 import type { MoveOutcome, ReplicaVolume, Volume } from '../../admin/node/volumes.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
@@ -20,11 +22,6 @@ Examples:
   polylog volumes show telemetry
   polylog volumes move telemetry cold
 `;
-
-interface Page<Item> {
-  readonly items: readonly Item[];
-  readonly unavailableNodes?: readonly number[];
-}
 
 interface MoveOptions extends OperationOptions {
   readonly partition?: number[];

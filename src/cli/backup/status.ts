@@ -1,6 +1,7 @@
 // `polylog backups status` and `now`.
-import type { NodeBackup } from '../../admin/node/backup-status.ts';
-import type { KeptPoint } from '../../backup/status.ts';
+
+import type { Page } from '../../admin/http/paging.ts';
+import type { BackupPoint, NodeBackup } from '../../admin/node/backup-status.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { formatByteCount, formatTimestamp, print } from '../subcommands.ts';
@@ -8,7 +9,7 @@ import type { CliIo } from '../terminal/cli-io.ts';
 import { table } from '../terminal/table.ts';
 
 export async function showStatus(admin: AdminClient, options: AdminOptions, io: CliIo): Promise<void> {
-  const page = await admin.request<{ items: readonly NodeBackup[] }>('GET', '/api/v1/backups');
+  const page = await admin.request<Page<NodeBackup>>('GET', '/api/v1/backups');
   const rows = page.items.map(({ nodeId, state, isOverdue, lastPoint, ageMs, storedBytes, url }) => [
     nodeId,
     isOverdue ? 'overdue' : state,
@@ -26,7 +27,7 @@ export async function showStatus(admin: AdminClient, options: AdminOptions, io: 
 }
 
 export async function takePoint(admin: AdminClient, options: AdminOptions, io: CliIo): Promise<void> {
-  const point = await admin.request<KeptPoint>('POST', '/api/v1/backups');
+  const point = await admin.request<BackupPoint>('POST', '/api/v1/backups');
   print(io, options, point, () => `Restore point ${point.id} holds the hub's present state.\n`);
   if (!point.isComplete)
     throw new CommandError(

@@ -1,7 +1,11 @@
 // Reads and prints records for `polylog consume` and `polylog tail`. Without --follow it stops at the end offsets that a
 // topic had when its read began.
 import { setMaxListeners } from 'node:events';
+import type { GroupOffsets } from '../../admin/groups/offset-routes.ts';
 import { RECORD_CSV_HEADER } from '../../admin/record-csv.ts';
+import type { RecordsEnd } from '../../admin/records/ndjson.ts';
+import type { TopicOffsets } from '../../admin/topics/offset-routes.ts';
+import type { TopicDetail } from '../../admin/topics/views.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { queryString } from '../subcommands.ts';
@@ -38,13 +42,6 @@ const ENCODINGS: Readonly<Record<Format, string | undefined>> = {
   base64: 'base64',
   hex: 'base64',
 };
-
-interface Trailer {
-  readonly records: number;
-  readonly next: string | null;
-  readonly warning?: string;
-  readonly error?: { readonly message: string };
-}
 
 interface PartitionOffset {
   readonly topic: string;
@@ -162,7 +159,7 @@ export class Consumer {
   /** Turns a time into an offset. A group would lose the records that a selection by time omits below its commit. */
   async #withoutTime(topic: string, partition: number, position: string): Promise<string> {
     if (/^(?:start|end|-?\d+)$/.test(position)) return position;
-    const { partitions } = await this.#admin.request<{ partitions: { at: { offset: number }[] }[] }>(
+    const { partitions } = await this.#admin.request<TopicOffsets>(
       'GET',
       `${topicPath(topic)}/offsets${queryString({ partition, at: position })}`,
     );
@@ -171,24 +168,17 @@ export class Consumer {
 
   async #partitions(topic: string): Promise<readonly number[]> {
     if (this.#selection.partition !== undefined) return [Number(this.#selection.partition)];
-    const { partitions } = await this.#admin.request<{ partitions: number }>('GET', topicPath(topic));
+    const { partitions } = await this.#admin.request<TopicDetail>('GET', topicPath(topic));
     return Array.from({ length: partitions }, (_, partition) => partition);
   }
 
   async #fetchCommittedOffsets(topic: string, group: string): Promise<ReadonlyMap<number, number>> {
-    interface CommittedOffset {
-      readonly topic: string;
-      readonly partition: number;
-      readonly committed: number | null;
-    }
     const path = `/api/v1/groups/${encodeURIComponent(group)}/offsets`;
-    const { partitions } = await this.#admin
-      .request<{ readonly partitions: readonly CommittedOffset[] }>('GET', path)
-      .catch((error: unknown) => {
-        // The first commit creates the group.
-        if (error instanceof CommandError && error.code === 'not_found') return { partitions: [] };
-        throw error;
-      });
+    const { partitions } = await this.#admin.request<GroupOffsets>('GET', path).catch((error: unknown) => {
+      // The first commit creates the group.
+      if (error instanceof CommandError && error.code === 'not_found') return { partitions: [] };
+      throw error;
+    });
     const offsets = partitions.filter((entry) => entry.topic === topic);
     return new Map(
       offsets.flatMap(({ partition, committed }) => (committed === null ? [] : [[partition, committed]])),
@@ -206,7 +196,7 @@ export class Consumer {
     do {
       const limit = Number.isFinite(this.#remainingRecords) ? this.#remainingRecords : undefined;
       const position = cursor === undefined ? { from, to, partition } : { cursor };
-      let end: Trailer | undefined;
+      let end: RecordsEnd | undefined;
       for await (const lines of this.#lineBatches(
         `${topicPath(topic)}/records${queryString({ ...position, limit, ...this.#filterParameters })}`,
       )) {
@@ -296,8 +286,8 @@ export class Consumer {
 export const topicPath = (topic: string): string => `/api/v1/topics/${encodeURIComponent(topic)}`;
 
 /** Parses the last line of a response, which holds the continuation cursor. */
-function parseTrailer(text: string): Trailer | undefined {
-  return text.startsWith('{"end":') ? (JSON.parse(text) as { readonly end: Trailer }).end : undefined;
+function parseTrailer(text: string): RecordsEnd | undefined {
+  return text.startsWith('{"end":') ? (JSON.parse(text) as { readonly end: RecordsEnd }).end : undefined;
 }
 
 /** The offset field precedes the key and value, so the first match cannot be user data. */

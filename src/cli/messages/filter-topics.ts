@@ -1,13 +1,11 @@
 // Selects the Kafka topics that `polylog consume` and `tail` read for an MQTT filter.
+
+import type { ResolvedFilter } from '../../admin/mqtt/mappings.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { queryString } from '../subcommands.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import { topicPath } from './consumer.ts';
-
-interface ResolvedFilter {
-  readonly topics: readonly { readonly topic: string }[];
-}
 
 export async function topicsOfFilter(
   admin: AdminClient,

@@ -5,6 +5,9 @@ import { isUtf8 } from 'node:buffer';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { InvalidArgumentError, Option } from 'commander';
 import { jsonLine, memberTexts } from '../../admin/http/json-text.ts';
+import type { Page } from '../../admin/http/paging.ts';
+import type { Appended } from '../../admin/records/produce-route.ts';
+import type { TopicValidation } from '../../admin/topics/validation-routes.ts';
 import type { AdminClient, AdminOptions, Request } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
 import { CommandError } from '../command-error.ts';
@@ -26,14 +29,6 @@ interface ProduceOptions extends AdminOptions {
 interface Header {
   readonly name: string;
   readonly value: string;
-}
-
-interface AppendResponse {
-  readonly records: readonly {
-    readonly partition: number;
-    readonly offset?: number;
-    readonly error?: { readonly message: string };
-  }[];
 }
 
 /** Limits per request, well below the API's. */
@@ -172,7 +167,7 @@ class Producer {
   /** A blank line is an empty value, which a schema would refuse together with the lines around it. */
   #skipsBlankLines(): Promise<boolean> {
     this.#isValidated ??= this.#admin
-      .request<{ items?: unknown[] }>('GET', `/api/v1/validation?topic=${encodeURIComponent(this.#topic)}`)
+      .request<Page<TopicValidation>>('GET', `/api/v1/validation?topic=${encodeURIComponent(this.#topic)}`)
       .then(
         ({ items = [] }) => items.length > 0,
         // The append reports the failure.
@@ -182,10 +177,10 @@ class Producer {
   }
 
   /** Retries while a quota is exceeded, which is safe because such a request appends nothing. */
-  async #post(path: string, request: Request): Promise<AppendResponse> {
+  async #post(path: string, request: Request): Promise<Appended> {
     for (;;) {
       try {
-        return await this.#admin.request<AppendResponse>('POST', path, request);
+        return await this.#admin.request<Appended>('POST', path, request);
       } catch (error) {
         if (!(error instanceof CommandError) || error.code !== 'quota_exceeded') throw error;
         await sleep(QUOTA_RETRY_MS);

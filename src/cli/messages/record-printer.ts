@@ -1,6 +1,7 @@
 // Formats records for `polylog consume`. The API's JSON is passed through when possible, which keeps large numbers
 // exact.
 import { recordCsvRow } from '../../admin/record-csv.ts';
+import type { RecordItem } from '../../admin/records/json.ts';
 
 /** The value of --format that is not a template. */
 export const CSV_FORMAT = 'csv';
@@ -11,29 +12,9 @@ interface PrintOptions {
   readonly format?: string;
 }
 
-interface Decoded {
-  readonly text?: string;
-  readonly warning?: string;
-  readonly error?: string;
-}
-
-interface PrintedRecord {
-  readonly decodedKey?: Decoded;
-  readonly decodedValue?: Decoded;
-  readonly topic: string;
-  readonly partition: number;
-  readonly offset: number;
-  readonly timestampMs: number;
-  key: unknown;
-  keyEncoding: string | null;
-  value: unknown;
-  valueEncoding: string | null;
-  readonly headers: readonly {
-    readonly name: string;
-    readonly value: string | null;
-    readonly valueEncoding: string | null;
-  }[];
-}
+/** The printer adds the encoding `hex`. */
+type PrintedRecord = Omit<RecordItem, Encodings> & Record<Encodings, string | null>;
+type Encodings = 'keyEncoding' | 'valueEncoding';
 
 function isPassedThrough({ key, value, format }: PrintOptions): boolean {
   return key !== 'hex' && value !== 'hex' && format === undefined;

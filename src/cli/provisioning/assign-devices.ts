@@ -1,6 +1,7 @@
 // `polylog devices assign`.
 
-import type { DeviceResults } from '../../admin/security/device-logins.ts';
+import type { MovesConfirmation } from '../../admin/customers/routes.ts';
+import type { DeviceResult } from '../../admin/security/device-logins.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { print } from '../subcommands.ts';
@@ -19,8 +20,6 @@ export interface AssignOptions extends FileOptions {
   readonly erase?: true;
   readonly confirm?: true;
 }
-
-type Result = DeviceResults['results'][number];
 
 const REASONS = {
   'has-history':
@@ -47,7 +46,7 @@ export async function assignDevices(
     throw new CommandError('Give the customer with --customer NAME, or use --none.', EXIT.usage);
   const devices = [...(await requestedNames(operands, options, io))].map((name) => ({ name }));
   const request = { devices, customer, history: options.erase ? 'erase' : options.keepHistory && 'keep' };
-  const results: Result[] = [];
+  const results: DeviceResult[] = [];
   let isBackedUp = true;
   const outcomes = await sendDevices(admin, 'assign', request, io, {
     onResult: (result) => results.push(result),
@@ -78,7 +77,7 @@ export async function assignDevices(
     );
 }
 
-function warnOfLeftovers(results: readonly Result[], io: CliIo): void {
+function warnOfLeftovers(results: readonly DeviceResult[], io: CliIo): void {
   for (const topic of results.flatMap(({ retainedCommands = [] }) => retainedCommands))
     io.err(
       `warning: the retained command on ${topic} still arrives. Clear it with polylog retained clear.\n`,
@@ -89,10 +88,7 @@ function warnOfLeftovers(results: readonly Result[], io: CliIo): void {
 }
 
 async function confirmAssignments(admin: AdminClient, options: AssignOptions, io: CliIo): Promise<void> {
-  const result = await admin.request<{ wasConfirmed: boolean }>(
-    'POST',
-    '/api/v1/device-logins:confirm-assignments',
-  );
+  const result = await admin.request<MovesConfirmation>('POST', '/api/v1/device-logins:confirm-assignments');
   print(io, options, result, () =>
     result.wasConfirmed
       ? 'The assignments need no confirmation.\n'

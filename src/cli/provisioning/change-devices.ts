@@ -1,5 +1,6 @@
 // `polylog devices remove` and `mark`, which send only names.
-import type { DeviceLoginView } from '../../../protocols/port/index.ts';
+
+import type { DeviceLogin } from '../../admin/security/device-logins.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import { byName, DeviceFile, type DeviceRow, updateFile } from './device-file.ts';
@@ -101,7 +102,7 @@ interface Removal {
   readonly outcomes: Outcomes;
   /** The devices that had an unused password. */
   readonly changing: ReadonlyMap<string, unknown>;
-  readonly tombstones: ReadonlyMap<string, DeviceLoginView>;
+  readonly tombstones: ReadonlyMap<string, DeviceLogin>;
 }
 
 /** @returns the remaining rows */

@@ -1,6 +1,6 @@
 // `polylog devices passwd`: gives devices new passwords, and updates their rows.
 
-import type { DeviceLoginView } from '../../../protocols/port/index.ts';
+import type { DeviceLogin } from '../../admin/security/device-logins.ts';
 import { generateDevicePassword } from '../../config/definitions/generated-passwords.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
@@ -221,7 +221,7 @@ function rejectPartlySwitched(names: readonly string[], changing: ReadonlyMap<st
   );
 }
 
-function warnOfEarlierDeadlines(logins: readonly DeviceLoginView[], io: CliIo): void {
+function warnOfEarlierDeadlines(logins: readonly DeviceLogin[], io: CliIo): void {
   const firstMs = logins.reduce((minMs, login) => Math.min(minMs, login.oldPasswordUntilMs!), Infinity);
   io.err(
     `warning: an earlier deadline still applies to ${shortList(logins.map(({ name }) => name))}, so old passwords end from ${new Date(firstMs).toISOString()}. To move it, use --deadline-only with --old-until.\n`,

@@ -1,6 +1,11 @@
 // Sends a command's devices to the hub in batches.
-import type { DeviceLoginView, DeviceOutcome } from '../../../protocols/port/index.ts';
-import type { DeviceResults, DeviceSettings } from '../../admin/security/device-logins.ts';
+import type { DeviceOutcome } from '../../../protocols/port/index.ts';
+import type {
+  DeviceLogin,
+  DeviceResult,
+  DeviceResults,
+  DeviceSettings,
+} from '../../admin/security/device-logins.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { queryString } from '../subcommands.ts';
@@ -34,12 +39,12 @@ export function readLoginSettings(admin: AdminClient): Promise<DeviceSettings> {
 /** Returns the hub's entries for these names, or for all. */
 export async function listLogins(
   admin: AdminClient,
-  state: DeviceLoginView['state'] | undefined,
+  state: DeviceLogin['state'] | undefined,
   names?: ReadonlySet<string>,
-): Promise<Map<string, DeviceLoginView>> {
+): Promise<Map<string, DeviceLogin>> {
   const search = names?.size === 1 ? [...names][0] : undefined;
-  const logins = new Map<string, DeviceLoginView>();
-  for await (const login of admin.items<DeviceLoginView>(LOGINS_PATH + queryString({ state, search })))
+  const logins = new Map<string, DeviceLogin>();
+  for await (const login of admin.items<DeviceLogin>(LOGINS_PATH + queryString({ state, search })))
     if (names?.has(login.name) !== false) logins.set(login.name, login);
   return logins;
 }
@@ -49,7 +54,7 @@ interface SendHooks {
   describeStop?(outcomes: Outcomes): string;
   /** Called if the backup target lacks a request's changes. */
   onNotBackedUp?(): void;
-  onResult?(result: DeviceResults['results'][number]): void;
+  onResult?(result: DeviceResult): void;
 }
 
 /** The first Ctrl-C stops after the current request, so that the output can tell the state. */

@@ -4,6 +4,9 @@ import path from 'node:path';
 import { type DeviceTopics, deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import { LOCAL_CA_PREFIX, leadsTo } from '../../../protocols/net/client-ca-file.ts';
 import { parseCertificates, readClientTlsFiles, TlsFileError } from '../../../protocols/net/tls-files.ts';
+import type { Page } from '../../admin/http/paging.ts';
+import type { ConfigValues } from '../../admin/node/config.ts';
+import type { ListenerItem } from '../../admin/node/info.ts';
 import { isLoopback, isWildcard, parseAddress } from '../../config/address.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
@@ -17,16 +20,6 @@ export interface Endpoint {
   readonly topics: DeviceTopics;
 }
 
-interface Listener {
-  readonly name: string;
-  readonly protocol: string;
-  readonly host: string;
-  readonly port: number;
-  readonly tls: boolean;
-  /** Absent without TLS. */
-  readonly certificateChain?: string;
-}
-
 type Settings = ReadonlyMap<string, string>;
 
 export async function findEndpoint(
@@ -34,9 +27,9 @@ export async function findEndpoint(
   options: { readonly host?: string; readonly ca?: string },
   io: CliIo,
 ): Promise<Endpoint> {
-  const { items } = await admin.request<{ items: Listener[] }>('GET', '/api/v1/listeners');
-  const rank = ({ host, tls }: Listener): number => (isLoopback(host) ? 0 : 2) + Number(tls);
-  const best = (protocol: string): Listener | undefined =>
+  const { items } = await admin.request<Page<ListenerItem>>('GET', '/api/v1/listeners');
+  const rank = ({ host, tls }: ListenerItem): number => (isLoopback(host) ? 0 : 2) + Number(tls);
+  const best = (protocol: string): ListenerItem | undefined =>
     items.filter((listener) => listener.protocol === protocol).sort((a, b) => rank(b) - rank(a))[0];
   const mqtt = best('mqtt');
   if (mqtt === undefined)
@@ -82,8 +75,8 @@ export async function readDeviceTopics(admin: AdminClient): Promise<DeviceTopics
  * certificate from `polylog init` still lists the names of its `--host` option, in order.
  */
 async function inferHost(
-  mqtt: Listener,
-  kafka: Listener | undefined,
+  mqtt: ListenerItem,
+  kafka: ListenerItem | undefined,
   certificate: X509Certificate | undefined,
   settings: Settings,
 ): Promise<string> {
@@ -115,10 +108,7 @@ function isAuthorityOf(chain: readonly X509Certificate[], file: string): boolean
 /** Empty for an embedded hub, which has no configuration file. */
 async function readSettings(admin: AdminClient): Promise<Settings> {
   try {
-    const { values } = await admin.request<{ values: { key: string; value: unknown }[] }>(
-      'GET',
-      '/api/v1/config',
-    );
+    const { values } = await admin.request<ConfigValues>('GET', '/api/v1/config');
     return new Map(values.map(({ key, value }) => [key, String(value)]));
   } catch (error) {
     if (error instanceof CommandError && error.code === 'not_found') return new Map();

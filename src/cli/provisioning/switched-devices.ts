@@ -1,4 +1,6 @@
 // Finds the devices that are known to have used their newest password, and so need no earlier one.
+
+import type { DeviceItem } from '../../admin/mqtt/device-schemas.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
@@ -21,7 +23,7 @@ export async function findSwitchedDevices(
   // An entry can lack the record of that use. A connected device that has only one password has used that.
   const changing = await listLogins(admin, 'changing', unknown);
   try {
-    for await (const { user } of admin.items<{ user: string | null }>('/api/v1/mqtt/devices?state=connected'))
+    for await (const { user } of admin.items<DeviceItem>('/api/v1/mqtt/devices?state=connected'))
       if (user !== null && unknown.has(user) && !changing.has(user)) switched.add(user);
   } catch (error) {
     // A hub without an MQTT listener has no such list.

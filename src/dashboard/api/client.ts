@@ -1,10 +1,11 @@
 // Calls the public admin API. URLs are relative, so the page works under a reverse proxy's sub-path.
+
+import type { SessionInfo } from '../../admin/auth/routes.ts';
 import { Store } from '../state/store.ts';
-import type { Session } from './types.ts';
 
 export const API_ROOT = 'api/v1/';
 
-export const session = new Store<Session | undefined>(undefined);
+export const session = new Store<SessionInfo | undefined>(undefined);
 /** Why the session has ended, unless the user signed out. */
 export const sessionEnd = new Store<string | undefined>(undefined);
 /** Set while the hub cannot be reached or does not answer. */
@@ -104,7 +105,7 @@ export async function signOut(): Promise<void> {
 /** Ignores an overtaken response, which could undo a login or logout on screen. */
 export async function loadSession(signal: AbortSignal | null = null): Promise<void> {
   const sequence = ++sessionLoads.started;
-  const loaded = await get<Session>('auth/session', signal);
+  const loaded = await get<SessionInfo>('auth/session', signal);
   if (sequence < sessionLoads.applied) return;
   sessionLoads.applied = sequence;
   if (loaded.user !== null) sessionEnd.set(undefined);

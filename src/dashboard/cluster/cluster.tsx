@@ -1,4 +1,6 @@
 // The nodes of the cluster and the replicas of every partition.
+
+import type { ClusterNode, ClusterStatus } from '../../admin/node/cluster.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatCount } from '../format/numbers.ts';
 import { Badge, Card, PageHeader, Stat } from '../ui/layout.tsx';
@@ -9,37 +11,8 @@ import { Replicas } from './replicas.tsx';
 const TONES = { live: 'good', draining: undefined, down: 'bad' } as const;
 const TOPIC_NAMES_MAX = 10;
 
-interface ClusterNode {
-  nodeId: number;
-  state: keyof typeof TONES;
-  conditions: string[];
-  unreachableNodes: number[];
-  version: string | null;
-  rack: string | null;
-  peerAddress: string | null;
-  leaders: number;
-  replicas: number;
-  inSyncReplicas: number;
-}
-
-interface Status {
-  nodeId: number;
-  controller: number | null;
-  current: boolean;
-  etcdOutOfSpace: boolean;
-  featureLevel: number;
-  partitions: number;
-  underReplicatedPartitions: number;
-  underMinIsrPartitions: number;
-  offlinePartitions: number;
-  divergedPartitions: number;
-  singleReplicaTopics: number;
-  singleReplicaTopicNames: string[];
-  nodes: ClusterNode[];
-}
-
 export function Cluster() {
-  const status = useApi<Status>('cluster');
+  const status = useApi<ClusterStatus>('cluster');
   return (
     <>
       <PageHeader title="Cluster" note="Nodes, partition leaders and replication." />
@@ -49,7 +22,7 @@ export function Cluster() {
   );
 }
 
-function Nodes({ status }: { status: Status }) {
+function Nodes({ status }: { status: ClusterStatus }) {
   const liveCount = status.nodes.filter(({ state }) => state !== 'down').length;
   const columns: Column<ClusterNode>[] = [
     { title: 'Node', cell: (node) => node.nodeId },
@@ -130,7 +103,7 @@ function Nodes({ status }: { status: Status }) {
   );
 }
 
-function SingleReplicas({ status }: { status: Status }) {
+function SingleReplicas({ status }: { status: ClusterStatus }) {
   const count = status.singleReplicaTopics;
   const names = status.singleReplicaTopicNames.slice(0, TOPIC_NAMES_MAX);
   return (

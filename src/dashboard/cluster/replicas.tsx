@@ -1,3 +1,4 @@
+import type { PartitionItem } from '../../admin/node/replicas.ts';
 import { formatCount } from '../format/numbers.ts';
 import { link } from '../state/route.ts';
 import { Badge, Card, Tabs } from '../ui/layout.tsx';
@@ -5,21 +6,13 @@ import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
 
-interface Partition {
-  topic: string;
-  partition: number;
-  leader: number | null;
-  logEnd: number | null;
-  replicas: { nodeId: number; inSync: boolean; lag: number | null }[];
-}
-
 const VIEWS = [
   { id: 'topics', title: 'User topics', query: 'internal=false', empty: 'No topics yet' },
   { id: 'all', title: 'All topics', query: 'internal=true', empty: 'No topics yet' },
   { id: 'unhealthy', title: 'Unhealthy', query: 'unhealthy=true', empty: 'Every replica is in sync' },
 ];
 
-const COLUMNS: Column<Partition>[] = [
+const COLUMNS: Column<PartitionItem>[] = [
   { title: 'Topic', class: 'fill', cell: ({ topic }) => <a href={link('topics', { topic })}>{topic}</a> },
   { title: 'Partition', class: 'number', cell: (row) => row.partition },
   { title: 'Leader', class: 'number', cell: (row) => row.leader ?? <Badge tone="bad">offline</Badge> },
@@ -33,7 +26,7 @@ const COLUMNS: Column<Partition>[] = [
   { title: 'Replica lag', class: 'number', cell: describeLag },
 ];
 
-function nodeBadges({ replicas }: Partition, isInSync: boolean) {
+function nodeBadges({ replicas }: PartitionItem, isInSync: boolean) {
   return replicas
     .filter(({ inSync }) => inSync === isInSync)
     .map(({ nodeId }) => (
@@ -43,7 +36,7 @@ function nodeBadges({ replicas }: Partition, isInSync: boolean) {
     ));
 }
 
-function describeLag({ logEnd, replicas }: Partition): string {
+function describeLag({ logEnd, replicas }: PartitionItem): string {
   if (logEnd === null) return '–';
   return (
     replicas.flatMap(({ nodeId, lag }) => (lag ? `${formatCount(lag)} on node ${nodeId}` : [])).join(', ') ||

@@ -1,7 +1,8 @@
 import { useRef } from 'preact/hooks';
+import type { ConsumerItem, ConsumerDetail as Detail } from '../../admin/monitoring/consumer-routes.ts';
+import type { MqttSession } from '../../admin/mqtt/sessions.ts';
 import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Consumer } from '../api/types.ts';
 import { formatCount, plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Chart } from '../ui/chart.tsx';
@@ -12,23 +13,10 @@ import { type Column, Table } from '../ui/table.tsx';
 import { formatLag } from './lag.ts';
 import { ResetOffsets } from './reset-offsets.tsx';
 
-interface Position {
-  topic: string;
-  partition: number;
-  offset: number | null;
-  lag: number;
-  queued?: number;
-  owner: string | null;
+type Position = Detail['partitions'][number] & {
   /** Set if the partition has records but no commit. */
   records?: number;
-}
-
-interface Detail extends Consumer {
-  persistent: boolean;
-  partitions: Position[];
-  uncommittedPartitions?: { topic: string; partition: number; records: number }[];
-  history: { atMs: number; lag: number; queued?: number }[];
-}
+};
 
 const HISTORY_MS = 3_600_000;
 
@@ -54,7 +42,7 @@ const COLUMNS: Column<Position>[] = [
   },
 ];
 
-export function ConsumerDetail({ protocol, id }: Pick<Consumer, 'protocol' | 'id'>) {
+export function ConsumerDetail({ protocol, id }: Pick<ConsumerItem, 'protocol' | 'id'>) {
   const resource = useApi<Detail>(path`consumers/${protocol}/${id}`);
   const isGroup = protocol === 'kafka';
   const remove = () =>
@@ -131,8 +119,8 @@ function uncommittedNote({ uncommittedRecords }: Detail): string {
   return uncommittedRecords ? `Up to ${formatCount(uncommittedRecords)} more without a commit` : '';
 }
 
-function LostToRetention({ id }: Pick<Consumer, 'id'>) {
-  const { data } = useApi<{ lostToRetention: number; hasUnknownLoss?: boolean }>(path`mqtt/sessions/${id}`);
+function LostToRetention({ id }: Pick<ConsumerItem, 'id'>) {
+  const { data } = useApi<MqttSession>(path`mqtt/sessions/${id}`);
   const count = data ? formatCount(data.lostToRetention) : '–';
   const lowerBound = data?.lostToRetention ? `At least ${count}` : 'Unknown';
   return (

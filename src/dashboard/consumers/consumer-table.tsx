@@ -1,4 +1,4 @@
-import type { Consumer } from '../api/types.ts';
+import type { ConsumerItem } from '../../admin/monitoring/consumer-routes.ts';
 import { link, type Query, setParams, useParams, withQuery } from '../state/route.ts';
 import { Segmented } from '../ui/controls.tsx';
 import { Badge, ProtocolBadge } from '../ui/layout.tsx';
@@ -7,7 +7,7 @@ import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
 import { formatLag } from './lag.ts';
 
-const COLUMNS: Column<Consumer>[] = [
+const COLUMNS: Column<ConsumerItem>[] = [
   {
     title: 'Consumer',
     cell: ({ protocol, id }) => (

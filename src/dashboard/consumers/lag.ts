@@ -1,4 +1,4 @@
-import type { Consumer } from '../api/types.ts';
+import type { ConsumerItem } from '../../admin/monitoring/consumer-routes.ts';
 import { formatCount, formatQueued } from '../format/numbers.ts';
 
 /** Marks the lag as a lower bound if some partitions have records but no commit. For MQTT, shows the queued messages. */
@@ -7,7 +7,7 @@ export function formatLag(
     lag,
     uncommittedRecords,
     ...queue
-  }: Pick<Consumer, 'lag' | 'uncommittedRecords' | 'queued' | 'queuedIsEstimate'>,
+  }: Pick<ConsumerItem, 'lag' | 'uncommittedRecords' | 'queued' | 'queuedIsEstimate'>,
   format: (count: number) => string = formatCount,
 ): string {
   if (queue.queued !== undefined) return formatQueued(queue);

@@ -1,3 +1,4 @@
+import type { GroupReset, OffsetChange } from '../../admin/groups/offset-routes.ts';
 import { path, send } from '../api/client.ts';
 import { formatCount, plural } from '../format/numbers.ts';
 import { toAddressTime } from '../format/times.ts';
@@ -6,17 +7,10 @@ import { Confirmation, Form } from '../ui/form.tsx';
 import { type Column, Table } from '../ui/table.tsx';
 import { TimeInput } from '../ui/time.tsx';
 
-interface Change {
-  topic: string;
-  partition: number;
-  before: number | null;
-  after: number | null;
-}
-
 const TARGETS = { earliest: 'Earliest', latest: 'Latest', offset: 'Offset', time: 'Time', shift: 'Shift by' };
 const EXAMPLES: Readonly<Record<string, string>> = { offset: '0', shift: '-100' };
 
-const COLUMNS: Column<Change>[] = [
+const COLUMNS: Column<OffsetChange>[] = [
   { title: 'Topic', class: 'fill', cell: ({ topic }) => topic },
   { title: 'Partition', class: 'number', cell: ({ partition }) => partition },
   { title: 'Before', class: 'number', cell: ({ before }) => formatCount(before) },
@@ -43,7 +37,7 @@ export function ResetCursors(props: ResetProps) {
 function ResetForm({ note, url, close }: ResetProps & { note: string }) {
   const [{ target, to, topic }, bind] = useFields({ target: 'earliest', to: '', topic: '' });
   /** Sends the previewed offsets, because a target such as `latest` may have moved since. */
-  async function apply(request: { to: string }, changes: readonly Change[]) {
+  async function apply(request: { to: string }, changes: readonly OffsetChange[]) {
     const partitions = changes
       .filter(({ after }) => after !== null)
       .map((change) => ({ topic: change.topic, partition: change.partition, offset: change.after }));
@@ -55,7 +49,7 @@ function ResetForm({ note, url, close }: ResetProps & { note: string }) {
       to: target === 'time' || target in EXAMPLES ? `${target}:${value}` : target,
       topics: topic ? [topic] : undefined,
     };
-    const { partitions } = await send<{ partitions: Change[] }>('POST', url, { ...request, dryRun: true });
+    const { partitions } = await send<GroupReset>('POST', url, { ...request, dryRun: true });
     if (partitions.length === 0) throw new Error('There are no offsets to reset. Enter a topic.');
     const effect = (
       <>
@@ -84,7 +78,7 @@ function ResetForm({ note, url, close }: ResetProps & { note: string }) {
   );
 }
 
-function summarize(changes: readonly Change[]): string {
+function summarize(changes: readonly OffsetChange[]): string {
   const moves = changes.map(({ before, after }) => (before === null || after === null ? 0 : after - before));
   const total = (sign: number) => moves.reduce((sum, move) => sum + Math.max(0, sign * move), 0);
   const fresh = changes.filter(({ before, after }) => before === null && after !== null).length;

@@ -1,3 +1,4 @@
+import type { TransactionDetail, TransactionItem } from '../../admin/transactions/routes.ts';
 import { get, path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatCount, plural } from '../format/numbers.ts';
@@ -8,14 +9,7 @@ import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
 import { Time } from '../ui/time.tsx';
 
-interface Transaction {
-  transactionalId: string;
-  producerId: number;
-  timeoutMs: number;
-  startedAtMs: number | null;
-}
-
-const COLUMNS: Column<Transaction>[] = [
+const COLUMNS: Column<TransactionItem>[] = [
   { title: 'Transactional ID', class: 'fill', cell: (row) => row.transactionalId },
   { title: 'Producer', class: 'number optional', cell: (row) => row.producerId },
   { title: 'Started', class: 'optional', cell: (row) => <Time ms={row.startedAtMs} /> },
@@ -37,14 +31,14 @@ const COLUMNS: Column<Transaction>[] = [
 ];
 
 function Extent({ id }: { id: string }) {
-  const { data } = useApi<{ partitions: unknown[] }>(path`transactions/${id}`, 0);
+  const { data } = useApi<TransactionDetail>(path`transactions/${id}`, 0);
   return <>{data && `in ${plural(data.partitions.length, 'partition')}`}</>;
 }
 
 /** The producer may have begun its next transaction while the dialog was open. */
 async function abort(transactionalId: string, startedAtMs: number | null): Promise<void> {
   const url = path`transactions/${transactionalId}`;
-  const current = await get<Transaction>(url);
+  const current = await get<TransactionItem>(url);
   if (current.startedAtMs !== startedAtMs)
     throw new Error('This transaction has already ended. Nothing was aborted.');
   await send('POST', `${url}:abort`);

@@ -1,7 +1,8 @@
+import type { DelayedMessage, DelayedSummary } from '../../admin/delayed/routes.ts';
 import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatBytes, formatCount, formatTime } from '../format/numbers.ts';
-import { type PayloadPreview, previewText } from '../format/payload-preview.ts';
+import { previewText } from '../format/payload-preview.ts';
 import { Confirm } from '../ui/dialog.tsx';
 import { Badge, Card, PageHeader, PROTOCOL_NAMES } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
@@ -9,25 +10,7 @@ import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
 import { Time } from '../ui/time.tsx';
 
-interface Summary {
-  pending: number;
-  bytes: number;
-  delivered: number;
-  cancelled: number;
-  dropped: number;
-  overdueReason: string | null;
-}
-
-interface Message {
-  id: string;
-  protocol: 'mqtt' | 'kafka';
-  topic: string;
-  user: string;
-  dueMs: number;
-  payload?: PayloadPreview;
-}
-
-const COLUMNS: Column<Message>[] = [
+const COLUMNS: Column<DelayedMessage>[] = [
   { title: 'Topic', class: 'mono key', cell: ({ topic }) => <span>{topic}</span> },
   { title: 'Payload', class: 'mono fill', cell: formatPayload },
   { title: 'Due', class: 'optional', cell: ({ dueMs }) => <Time ms={dueMs} /> },
@@ -49,12 +32,12 @@ const COLUMNS: Column<Message>[] = [
   },
 ];
 
-function formatPayload({ payload }: Message): string {
+function formatPayload({ payload }: DelayedMessage): string {
   return payload === undefined ? '–' : previewText(payload);
 }
 
 function State() {
-  const summary = useApi<Summary>('delayed').data;
+  const summary = useApi<DelayedSummary>('delayed').data;
   if (summary === undefined) return null;
   const { pending, bytes, delivered, cancelled, dropped, overdueReason } = summary;
   return (

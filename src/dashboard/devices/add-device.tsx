@@ -1,4 +1,5 @@
 import { useState } from 'preact/hooks';
+import type { DeviceResult, DeviceResults } from '../../admin/security/device-logins.ts';
 import { send } from '../api/client.ts';
 import { plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
@@ -7,7 +8,7 @@ import { Action } from '../ui/dialog.tsx';
 import { FieldError } from '../ui/errors.ts';
 import { Form } from '../ui/form.tsx';
 import { Facts } from '../ui/layout.tsx';
-import { type LoginResult, useHasDeviceLogins } from './logins.ts';
+import { useHasDeviceLogins } from './logins.ts';
 
 const EXISTS = 'This device exists already. Its password is unchanged.';
 const REFUSALS: Readonly<Record<string, string>> = {
@@ -37,8 +38,8 @@ export function AddDevice() {
 
 function AddForm({ onClose }: { onClose(): void }) {
   const [name, setName] = useState('');
-  const [added, setAdded] = useState<LoginResult>();
-  const [leftovers, setLeftovers] = useState<LoginResult['leftovers']>();
+  const [added, setAdded] = useState<DeviceResult>();
+  const [leftovers, setLeftovers] = useState<DeviceResult['leftovers']>();
   const [choice, setChoice] = useState('');
   /** A choice applies only to the name for which it was offered. */
   function rename(text: string) {
@@ -49,12 +50,12 @@ function AddForm({ onClose }: { onClose(): void }) {
   async function add() {
     if (leftovers !== undefined && choice === '')
       throw new FieldError('leftovers', 'Choose which device gets this name.');
-    const { results } = await send<{ results: [LoginResult] }>('POST', 'device-logins:add', {
+    const { results } = await send<DeviceResults>('POST', 'device-logins:add', {
       devices: [{ name: name.trim() }],
       ...(choice !== '' && { leftovers: choice }),
     });
-    const [{ outcome }] = results;
-    if (outcome === 'has-leftovers') return setLeftovers(results[0].leftovers);
+    const { outcome } = results[0]!;
+    if (outcome === 'has-leftovers') return setLeftovers(results[0]!.leftovers);
     if (outcome !== 'changed')
       throw new FieldError('name', REFUSALS[outcome] ?? `The device was not added: ${outcome}.`);
     setAdded(results[0]);

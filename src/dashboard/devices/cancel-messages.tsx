@@ -1,20 +1,16 @@
 import { useState } from 'preact/hooks';
+import type { Cancellation } from '../../admin/mqtt/device-cancel.ts';
+import type { DeviceItem } from '../../admin/mqtt/device-schemas.ts';
 import { path, send } from '../api/client.ts';
 import { Action } from '../ui/dialog.tsx';
 import { Form } from '../ui/form.tsx';
-import { type Device, formatWaiting } from './device.ts';
+import { formatWaiting } from './device.ts';
 
-interface Cancellation {
-  cancelled: number;
-  alreadySent: number;
-  retained?: number;
-}
-
-export function CancelMessages({ device }: { device: Device }) {
+export function CancelMessages({ device }: { device: DeviceItem }) {
   return <Action label="Cancel messages">{(close) => <CancelForm device={device} onClose={close} />}</Action>;
 }
 
-function CancelForm({ device, onClose }: { device: Device; onClose(): void }) {
+function CancelForm({ device, onClose }: { device: DeviceItem; onClose(): void }) {
   const { clientId } = device;
   const [result, setResult] = useState<Cancellation>();
   const cancel = () =>

@@ -1,4 +1,6 @@
 // The outcomes of a command. They are read from the stored receipts, so its address shows them again later.
+
+import type { CommandStatus } from '../../admin/commands/schemas.ts';
 import { path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatCount, formatTime, plural } from '../format/numbers.ts';
@@ -11,28 +13,9 @@ import { type Column, Table } from '../ui/table.tsx';
 const MISSING_MAX = 100_000;
 const TONES = { delivered: 'good', sent: 'good', dropped: 'bad', waiting: 'warning' } as const;
 
-interface Outcome {
-  clientId: string;
-  outcome: string;
-  reason: string | null;
-}
+type CommandAddress = Pick<CommandStatus, 'id' | 'mqttTopic'>;
 
-export interface CommandAddress {
-  id: string;
-  mqttTopic: string;
-}
-
-interface Command extends CommandAddress {
-  to: string;
-  timestampMs: number;
-  expiresAtMs: number | null;
-  state: keyof typeof TONES;
-  counts: Record<string, number>;
-  missing: Outcome[];
-  partial: boolean;
-}
-
-const COLUMNS: Column<Outcome>[] = [
+const COLUMNS: Column<CommandStatus['missing'][number]>[] = [
   {
     title: 'Device',
     class: 'key',
@@ -50,7 +33,9 @@ export function commandLink({ id, mqttTopic }: CommandAddress): string {
 }
 
 export function CommandResult({ id, mqttTopic }: { id: string; mqttTopic: string | undefined }) {
-  const resource = useApi<Command>(withQuery(path`commands/${id}`, { mqttTopic, missingMax: MISSING_MAX }));
+  const resource = useApi<CommandStatus>(
+    withQuery(path`commands/${id}`, { mqttTopic, missingMax: MISSING_MAX }),
+  );
   const to = resource.data?.to;
   const back =
     to === undefined || to.startsWith('@') ? (
@@ -66,7 +51,7 @@ export function CommandResult({ id, mqttTopic }: { id: string; mqttTopic: string
   );
 }
 
-function Outcomes({ command }: { command: Command }) {
+function Outcomes({ command }: { command: CommandStatus }) {
   const { id, mqttTopic, timestampMs, expiresAtMs, state, counts, missing, partial } = command;
   const totals = Object.entries(counts).flatMap(([name, count]) =>
     count === 0 ? [] : `${formatCount(count)} ${name}`,

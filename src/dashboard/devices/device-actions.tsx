@@ -1,13 +1,14 @@
+import type { DeviceDetail } from '../../admin/mqtt/device-schemas.ts';
 import { path, send } from '../api/client.ts';
 import { plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Confirm } from '../ui/dialog.tsx';
 import { CancelMessages } from './cancel-messages.tsx';
-import { type DeviceDetails, formatWaiting } from './device.ts';
+import { formatWaiting } from './device.ts';
 import { RemoveDevice } from './remove-device.tsx';
 import { SendCommand } from './send-command.tsx';
 
-export function DeviceActions({ device }: { device: DeviceDetails }) {
+export function DeviceActions({ device }: { device: DeviceDetail }) {
   const { clientId, connected, persistent, addedAtMs, subscriptions, will } = device;
   const contents = `${plural(subscriptions.length, 'subscription')} and ${formatWaiting(device)}`;
   const deleteSession = () =>

@@ -1,7 +1,8 @@
+import type { Delivery } from '../../admin/devices/deliveries.ts';
+import type { DeviceMessages } from '../../admin/devices/messages-route.ts';
 import { path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Position } from '../api/types.ts';
-import { type PayloadPreview, previewText } from '../format/payload-preview.ts';
+import { previewText } from '../format/payload-preview.ts';
 import { recordLink } from '../records/query.ts';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
@@ -16,15 +17,6 @@ const TONES = {
   dropped: 'bad',
   unknown: undefined,
 } as const;
-
-interface Delivery extends Position {
-  mqttTopic: string | null;
-  timestampMs: number | null;
-  payload: PayloadPreview | null;
-  receiptId: string | null;
-  state: keyof typeof TONES;
-  reason: string | null;
-}
 
 const COLUMNS: Column<Delivery>[] = [
   {
@@ -59,7 +51,7 @@ const COLUMNS: Column<Delivery>[] = [
 ];
 
 export function DeviceDeliveries({ clientId }: { clientId: string }) {
-  const messages = useApi<{ deliveries: Delivery[]; deliveriesPartial: boolean }>(
+  const messages = useApi<DeviceMessages>(
     path`mqtt/devices/${clientId}/messages?direction=to-device`,
     POLL_MS,
   );

@@ -1,3 +1,8 @@
+import type {
+  DenialItem,
+  DeviceDetail as Detail,
+  DeviceConnection,
+} from '../../admin/mqtt/device-schemas.ts';
 import { path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatBytes, formatCount, formatQueued, formatTime, plural } from '../format/numbers.ts';
@@ -7,39 +12,20 @@ import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
 import { Time } from '../ui/time.tsx';
 import {
-  type Connection,
-  type DeviceDetails,
   formatAddress,
   formatCause,
   formatReason,
   formatSpan,
   formatState,
-  type Origin,
   sinceMsOf,
   WARNINGS,
 } from './device.ts';
 import { DeviceActions } from './device-actions.tsx';
 import { DeviceDeliveries } from './device-deliveries.tsx';
 import { DeviceMessages } from './device-messages.tsx';
-import { DeviceSetup, type DeviceTopics } from './device-setup.tsx';
+import { DeviceSetup } from './device-setup.tsx';
 
-interface Detail extends DeviceDetails {
-  topics?: DeviceTopics;
-  connections: Connection[];
-  refusals: (Origin & { atMs: number; reason: string })[];
-  denials: Denial[];
-}
-
-interface Denial {
-  user: string;
-  operation: string;
-  name: string;
-  count: number;
-  atMs: number;
-  reason: string | null;
-}
-
-const DENIAL_COLUMNS: Column<Denial>[] = [
+const DENIAL_COLUMNS: Column<DenialItem>[] = [
   { title: 'Time', class: 'optional muted', cell: ({ atMs }) => <Time ms={atMs} /> },
   {
     title: 'Reason',
@@ -50,7 +36,7 @@ const DENIAL_COLUMNS: Column<Denial>[] = [
   { title: 'Count', class: 'number', cell: ({ count }) => formatCount(count) },
 ];
 
-const CONNECTION_COLUMNS: Column<Connection>[] = [
+const CONNECTION_COLUMNS: Column<DeviceConnection>[] = [
   { title: 'Connected', class: 'device-time', cell: ({ connectedAtMs }) => <Time ms={connectedAtMs} /> },
   {
     title: 'Lasted',

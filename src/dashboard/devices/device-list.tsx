@@ -1,5 +1,5 @@
+import type { DeviceItem, DeviceList as DevicePage } from '../../admin/mqtt/device-schemas.ts';
 import { useApi, useDebounced } from '../api/hooks.ts';
-import type { Page } from '../api/types.ts';
 import { formatCount, formatQueued } from '../format/numbers.ts';
 import { link, setParams, useParams, withQuery } from '../state/route.ts';
 import { Segmented } from '../ui/controls.tsx';
@@ -9,7 +9,6 @@ import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
 import { AddDevice } from './add-device.tsx';
 import {
-  type Device,
   formatAddress,
   formatCause,
   formatSpan,
@@ -21,12 +20,6 @@ import {
 import { LoginCount } from './device-logins.tsx';
 import { useHasDeviceLogins } from './logins.ts';
 import { SendCommand } from './send-command.tsx';
-
-interface DevicePage extends Page<Device> {
-  totals: Record<'connected' | 'offline' | 'never-connected' | Warning, number>;
-  transient?: number;
-  partial: boolean;
-}
 
 const STATES: Record<string, string> = {
   '': 'All',
@@ -42,7 +35,7 @@ const ORDERS: Record<string, string> = {
   dropped: 'Dropped',
 };
 
-const COLUMNS: Column<Device>[] = [
+const COLUMNS: Column<DeviceItem>[] = [
   {
     title: 'Client ID',
     class: 'key',
@@ -60,18 +53,18 @@ const COLUMNS: Column<Device>[] = [
   { title: 'Dropped', class: 'number optional', cell: ({ counters }) => formatCount(counters.dropped) },
 ];
 
-const CUSTOMER: Column<Device> = {
+const CUSTOMER: Column<DeviceItem> = {
   title: 'Customer',
   class: 'optional',
   cell: ({ customer }) => customer ?? '–',
 };
 
-function columnsFor(devices: readonly Device[]): Column<Device>[] {
+function columnsFor(devices: readonly DeviceItem[]): Column<DeviceItem>[] {
   const hasCustomers = devices.some(({ customer }) => customer !== undefined);
   return hasCustomers ? [...COLUMNS.slice(0, 2), CUSTOMER, ...COLUMNS.slice(2)] : COLUMNS;
 }
 
-function State({ device }: { device: Device }) {
+function State({ device }: { device: DeviceItem }) {
   const sinceMs = sinceMsOf(device);
   const note = [sinceMs !== null && formatSpan(Date.now() - sinceMs), formatCause(device)];
   return (

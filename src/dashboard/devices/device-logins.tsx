@@ -1,13 +1,14 @@
 // The pending password changes and the removed names.
+
+import type { Page } from '../../admin/http/paging.ts';
+import type { DeviceLogin } from '../../admin/security/device-logins.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Page } from '../api/types.ts';
 import { formatCount, formatTime } from '../format/numbers.ts';
 import { link, withQuery } from '../state/route.ts';
 import { Card, PageHeader, Stat } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
-import type { DeviceLogin } from './logins.ts';
 
 const COUNTED_MAX = 100;
 /** The hub sorts all logins for each request. */

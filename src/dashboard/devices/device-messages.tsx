@@ -1,8 +1,9 @@
+import type { DeviceMessages as Messages } from '../../admin/devices/messages-route.ts';
+import type { PublishedMessage } from '../../admin/devices/published.ts';
 import { path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Page, Position } from '../api/types.ts';
 import { formatBytes } from '../format/numbers.ts';
-import { type PayloadPreview, previewText } from '../format/payload-preview.ts';
+import { previewText } from '../format/payload-preview.ts';
 import { recordLink } from '../records/query.ts';
 import { link } from '../state/route.ts';
 import { Card } from '../ui/layout.tsx';
@@ -13,12 +14,7 @@ import { Time } from '../ui/time.tsx';
 /** Each poll scans the log. */
 const POLL_MS = 10_000;
 
-interface Message extends Position, PayloadPreview {
-  mqttTopic: string;
-  timestampMs: number;
-}
-
-const COLUMNS: Column<Message>[] = [
+const COLUMNS: Column<PublishedMessage>[] = [
   {
     title: 'Topic',
     class: 'mono key',
@@ -38,10 +34,7 @@ const COLUMNS: Column<Message>[] = [
 ];
 
 export function DeviceMessages({ clientId }: { clientId: string }) {
-  const messages = useApi<Page<Message>>(
-    path`mqtt/devices/${clientId}/messages?direction=from-device`,
-    POLL_MS,
-  );
+  const messages = useApi<Messages>(path`mqtt/devices/${clientId}/messages?direction=from-device`, POLL_MS);
   const topics = [...new Set(messages.data?.items.map(({ mqttTopic }) => mqttTopic))].sort();
   const empty = (
     <Empty title="No recent messages">None were found among the newest records that you may read.</Empty>

@@ -1,14 +1,16 @@
 // The settings that an added device's firmware needs.
+
+import type { DeviceDetail, DeviceItem } from '../../admin/mqtt/device-schemas.ts';
 import { useEndpoint } from '../api/endpoints.ts';
 import { mosquittoLine, shellWord } from '../format/command-lines.ts';
 import { CaDownload } from '../ui/ca-download.tsx';
 import { Card, Facts } from '../ui/layout.tsx';
 import { TextBlock } from '../ui/text-block.tsx';
-import { type Device, formatWaiting } from './device.ts';
+import { formatWaiting } from './device.ts';
 
-export type DeviceTopics = Record<'readings' | 'status' | 'commands', string[]>;
+type DeviceTopics = NonNullable<DeviceDetail['topics']>;
 
-export function DeviceSetup({ device, topics }: { device: Device; topics: DeviceTopics }) {
+export function DeviceSetup({ device, topics }: { device: DeviceItem; topics: DeviceTopics }) {
   const name = device.clientId;
   const endpoint = useEndpoint('mqtt');
   if (endpoint === undefined) return null;

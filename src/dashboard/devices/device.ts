@@ -1,40 +1,9 @@
-// A device as the API describes it, and its wording on screen.
+// The wording of a device's state on screen.
+
+import type { DeviceConnection, DeviceItem } from '../../admin/mqtt/device-schemas.ts';
 import { plural } from '../format/numbers.ts';
 
-export type Warning = 'flapping' | 'duplicate-id' | 'refused' | 'denied';
-
-export interface Origin {
-  user: string | null;
-  address: string | null;
-  listener: string | null;
-  protocol: string | null;
-  nodeId: number | null;
-}
-
-export interface Connection extends Origin {
-  connectedAtMs: number | null;
-  disconnectedAtMs: number | null;
-  disconnectReason: string | null;
-  disconnectDetail: string | null;
-}
-
-export interface Device extends Connection {
-  clientId: string;
-  connected: boolean;
-  persistent: boolean;
-  customer?: string;
-  /** These two are set only for an added device. */
-  addedAtMs?: number;
-  neverConnected?: boolean;
-  removedAtMs?: number;
-  lastSeenMs: number | null;
-  queued: number;
-  queuedIsEstimate: boolean;
-  reconnects: number;
-  lastRefusal: { atMs: number; reason: string } | null;
-  warnings: Warning[];
-  counters: Record<'connects' | 'refusals' | 'published' | 'delivered' | 'dropped', number>;
-}
+export type Warning = DeviceItem['warnings'][number];
 
 export const WARNINGS: Readonly<Record<Warning, { label: string; advice: string }>> = {
   flapping: {
@@ -56,17 +25,8 @@ export const WARNINGS: Readonly<Record<Warning, { label: string; advice: string 
   },
 };
 
-export interface DeviceDetails extends Device {
-  keepaliveSeconds: number | null;
-  expiresAtMs: number | null;
-  countedSinceMs: number | null;
-  inflight: number;
-  subscriptions: { filter: string; qos: number }[];
-  will: { topic: string; qos: number; retain: boolean; delaySeconds: number; bytes: number } | null;
-}
-
 /** As `3 waiting messages`. */
-export function formatWaiting({ queued, queuedIsEstimate }: Device): string {
+export function formatWaiting({ queued, queuedIsEstimate }: DeviceItem): string {
   return `${queuedIsEstimate ? 'up to ' : ''}${plural(queued, 'waiting message')}`;
 }
 
@@ -87,29 +47,32 @@ const REASONS: Readonly<Record<string, string>> = {
 };
 
 /** Empty while the connection lasts. */
-export function formatReason({ disconnectReason: reason, disconnectDetail: detail }: Connection): string {
+export function formatReason({
+  disconnectReason: reason,
+  disconnectDetail: detail,
+}: DeviceConnection): string {
   if (reason === null) return '';
   const label = REASONS[reason] ?? reason;
   return detail === null || detail === label ? label : `${label}: ${detail}`;
 }
 
 /** Why the device is offline; empty if it is connected. */
-export function formatCause(device: Device): string {
+export function formatCause(device: DeviceItem): string {
   return device.warnings.includes('refused') ? device.lastRefusal!.reason : formatReason(device);
 }
 
-export function formatAddress({ address, nodeId }: Origin): string {
+export function formatAddress({ address, nodeId }: Pick<DeviceConnection, 'address' | 'nodeId'>): string {
   return `${address ?? '–'}${nodeId === null ? '' : ` on node ${nodeId}`}`;
 }
 
-export function formatState({ connected, neverConnected, removedAtMs }: Device): string {
+export function formatState({ connected, neverConnected, removedAtMs }: DeviceItem): string {
   if (connected) return 'Connected';
   if (removedAtMs !== undefined) return 'Removed';
   return neverConnected ? 'Never connected' : 'Offline';
 }
 
 /** When the device entered its current state. */
-export function sinceMsOf(device: Device): number | null {
+export function sinceMsOf(device: DeviceItem): number | null {
   if (device.removedAtMs !== undefined) return device.removedAtMs;
   if (device.neverConnected) return device.addedAtMs ?? null;
   return device.connected ? device.connectedAtMs : device.disconnectedAtMs;

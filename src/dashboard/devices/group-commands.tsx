@@ -1,24 +1,18 @@
+import type { GroupCommand, GroupCommandList } from '../../admin/commands/group-routes.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Page } from '../api/types.ts';
-import { type PayloadPreview, previewText } from '../format/payload-preview.ts';
+import { previewText } from '../format/payload-preview.ts';
 import { link } from '../state/route.ts';
 import { Card, PageHeader } from '../ui/layout.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
 import { Time } from '../ui/time.tsx';
-import { type CommandAddress, commandLink } from './command-result.tsx';
+import { commandLink } from './command-result.tsx';
 import { SendCommand } from './send-command.tsx';
 
 /** Each poll searches the log. */
 const POLL_MS = 10_000;
 
-interface Command extends CommandAddress {
-  timestampMs: number;
-  sender: string | null;
-  payload: PayloadPreview;
-}
-
-const COLUMNS: Column<Command>[] = [
+const COLUMNS: Column<GroupCommand>[] = [
   {
     title: 'Topic',
     class: 'mono key',
@@ -34,7 +28,7 @@ const COLUMNS: Column<Command>[] = [
 ];
 
 export function GroupCommands() {
-  const resource = useApi<Page<Command> & { partial: boolean }>('group-commands', POLL_MS);
+  const resource = useApi<GroupCommandList>('group-commands', POLL_MS);
   return (
     <>
       <PageHeader title="Group commands" note={<a href={link('devices')}>← All devices</a>}>

@@ -1,28 +1,30 @@
 import { useState } from 'preact/hooks';
+import type { DeviceItem } from '../../admin/mqtt/device-schemas.ts';
+import type { DeviceResults } from '../../admin/security/device-logins.ts';
 import { send } from '../api/client.ts';
 import { link, navigate } from '../state/route.ts';
 import { Input } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
 import { FieldError } from '../ui/errors.ts';
 import { Form } from '../ui/form.tsx';
-import { type Device, formatWaiting } from './device.ts';
-import { type LoginResult, useHasDeviceLogins } from './logins.ts';
+import { formatWaiting } from './device.ts';
+import { useHasDeviceLogins } from './logins.ts';
 
-export function RemoveDevice({ device }: { device: Device }) {
+export function RemoveDevice({ device }: { device: DeviceItem }) {
   if (!useHasDeviceLogins()) return null;
   return <Action label="Remove device">{(close) => <RemoveForm device={device} onClose={close} />}</Action>;
 }
 
-function RemoveForm({ device, onClose }: { device: Device; onClose(): void }) {
+function RemoveForm({ device, onClose }: { device: DeviceItem; onClose(): void }) {
   const name = device.clientId;
   const [typed, setTyped] = useState('');
   async function remove() {
     if (typed.trim() !== name)
       throw new FieldError('name', 'This is not the name of the device. Nothing was removed.');
-    const { results } = await send<{ results: [LoginResult] }>('POST', 'device-logins:remove', {
+    const { results } = await send<DeviceResults>('POST', 'device-logins:remove', {
       devices: [{ name }],
     });
-    const [{ outcome }] = results;
+    const { outcome } = results[0]!;
     if (outcome !== 'changed' && outcome !== 'unchanged')
       throw new Error(`The device was not removed: ${outcome}.`);
     onClose();

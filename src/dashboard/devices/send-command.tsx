@@ -1,5 +1,7 @@
 import { useMemo } from 'preact/hooks';
 import { newCommandId } from '../../admin/commands/command-id.ts';
+import type { Recipients } from '../../admin/commands/group-routes.ts';
+import type { CommandStatus } from '../../admin/commands/schemas.ts';
 import { get, send } from '../api/client.ts';
 import { formatBytes, plural } from '../format/numbers.ts';
 import { parseQuantity } from '../format/quantities.ts';
@@ -8,7 +10,7 @@ import { Input, TextArea, useFields } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
 import { Confirmation, Form } from '../ui/form.tsx';
 import { QuantityInput } from '../ui/quantity.tsx';
-import { type CommandAddress, commandLink } from './command-result.tsx';
+import { commandLink } from './command-result.tsx';
 
 /** @param clientId without it, the form asks for the target */
 export function SendCommand({ clientId }: { clientId?: string }) {
@@ -24,16 +26,14 @@ function SendForm({ clientId, onClose }: { clientId: string | undefined; onClose
   async function run() {
     const expirySeconds = expiry ? Math.ceil(parseQuantity('duration', expiry) / 1000) : undefined;
     const body = { id, ...address, payload, expirySeconds, missingMax: 0 };
-    const command = await send<CommandAddress>('POST', 'commands', body);
+    const command = await send<CommandStatus>('POST', 'commands', body);
     onClose();
     navigate(commandLink(command));
   }
   /** Enter in a field submits the form, perhaps before the payload was typed. */
   async function submit() {
     if (!address.to.startsWith('@') && payload !== '') return run();
-    const { devices, mqttTopic } = await get<{ devices: number; mqttTopic: string }>(
-      withQuery('command-recipients', address),
-    );
+    const { devices, mqttTopic } = await get<Recipients>(withQuery('command-recipients', address));
     const size = formatBytes(new TextEncoder().encode(payload).length);
     return new Confirmation({
       label: `Send to ${plural(devices, 'device')}`,

@@ -1,5 +1,5 @@
 // Command lines for a POSIX shell. PASSWORD is left for the user to replace.
-import type { Endpoint } from '../api/endpoints.ts';
+import type { ListenerItem } from '../../admin/node/info.ts';
 
 type Part = string | false | undefined;
 
@@ -12,7 +12,7 @@ const join = (parts: readonly Part[]): string => parts.filter(Boolean).join(' \\
 /** MQTT 5 at QoS 1 reports a denial, which QoS 0 and MQTT 3 hide. */
 export function mosquittoLine(
   program: 'mosquitto_pub' | 'mosquitto_sub',
-  { host, port, tls, caCertificate }: Endpoint,
+  { host, port, tls, caCertificate }: ListenerItem,
   user: string | undefined,
   options: string,
 ): string {
@@ -25,7 +25,7 @@ export function mosquittoLine(
 }
 
 export function kcatLine(
-  { host, port, tls, caCertificate }: Endpoint,
+  { host, port, tls, caCertificate }: ListenerItem,
   user: string | undefined,
   options: string,
 ): string {

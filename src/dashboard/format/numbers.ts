@@ -1,3 +1,5 @@
+import type { ConsumerItem } from '../../admin/monitoring/consumer-routes.ts';
+
 const EXACT = new Intl.NumberFormat('en-US');
 const COMPACT = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 });
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
@@ -16,7 +18,7 @@ export function formatReading(value: number): string {
 }
 
 /** Marks an estimate, which is an upper bound. */
-export function formatQueued(queue: { queued?: number; queuedIsEstimate?: boolean }): string {
+export function formatQueued(queue: Pick<ConsumerItem, 'queued' | 'queuedIsEstimate'>): string {
   return `${queue.queuedIsEstimate ? '≤ ' : ''}${formatCount(queue.queued)}`;
 }
 

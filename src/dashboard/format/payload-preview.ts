@@ -1,10 +1,5 @@
-import type { EncodedValue } from '../api/types.ts';
+import type { PayloadPreview } from '../../admin/mqtt/payload-preview.ts';
 import { previewValue } from './payload.ts';
-
-/** The start of a payload, with its full size. */
-export interface PayloadPreview extends EncodedValue {
-  bytes: number;
-}
 
 export function previewText(preview: PayloadPreview): string {
   // Pass the full size, so that the gzip decoder accepts a truncated preview.

@@ -1,6 +1,7 @@
 // Renders bytes as text, JSON, hex, MessagePack or CBOR. Integers never pass through a double, so they stay exact.
 import { readingNumber } from '../../../protocols/records/reading-number.ts';
-import type { Decoded, EncodedValue, LogRecord } from '../api/types.ts';
+import type { Decoded } from '../../admin/decoding/decoding.ts';
+import type { EncodedValue, LogRecord } from '../api/types.ts';
 import { binaryToJson, detectBinary, gunzip, hex } from './binary.ts';
 
 export const VIEWS = {

@@ -1,33 +1,14 @@
 import { useState } from 'preact/hooks';
+import type { Page } from '../../admin/http/paging.ts';
+import type { MappingRule, ResolvedMapping } from '../../admin/mqtt/mappings.ts';
 import { send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
-import type { MappingRule, Page, TopicSource } from '../api/types.ts';
 import { TOPIC_SOURCES } from '../records/both-forms.tsx';
 import { Checkbox, Input, Select, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { Card, Facts } from '../ui/layout.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
-
-type Resolved =
-  | {
-      asked: 'topic';
-      rule: number | null;
-      topic: string | null;
-      partition: number | null;
-      key: string;
-      publishes: boolean;
-      delivers: boolean;
-    }
-  | {
-      asked: 'record';
-      rule: number | null;
-      mqttTopic: string;
-      by: TopicSource;
-      qos: number;
-      delivers: boolean;
-    }
-  | { asked: 'filter'; topics: { topic: string; partitions: number[] }[] };
 
 const KINDS: Record<string, string> = {
   topic: 'MQTT topic',
@@ -44,7 +25,7 @@ export function MappingTester() {
     header: '',
     copied: false,
   });
-  const [result, setResult] = useState<{ values: object; resolved: Resolved }>();
+  const [result, setResult] = useState<{ values: object; resolved: ResolvedMapping }>();
   const { kind, name, clientId, key, header, copied } = values;
   async function resolve() {
     const body = { [kind]: name, clientId, key: key || null, mqttTopicHeader: header || undefined, copied };
@@ -75,7 +56,7 @@ export function MappingTester() {
   );
 }
 
-function describe(resolved: Resolved): [string, string | number][] {
+function describe(resolved: ResolvedMapping): [string, string | number][] {
   if (resolved.asked === 'filter') {
     if (resolved.topics.length === 0) return [['Kafka topics', 'none yet']];
     return resolved.topics.map(({ topic, partitions }) => [topic, `partitions ${partitions.join(', ')}`]);

@@ -1,4 +1,5 @@
-import { type BridgeCondition, bridgeState } from '../../admin/forwarder-states.ts';
+import { bridgeState } from '../../admin/forwarder-states.ts';
+import type { BridgeItem } from '../../admin/mqtt/bridges.ts';
 import { path } from '../api/client.ts';
 import { ResetCursors } from '../consumers/reset-offsets.tsx';
 import { formatCount, formatQueued } from '../format/numbers.ts';
@@ -19,24 +20,7 @@ const TONES = {
   'filter refused': 'warning',
 } as const;
 
-interface Bridge extends BridgeCondition {
-  name: string;
-  url: string;
-  nodeId?: number;
-  sinceMs: number;
-  error: string | null;
-  session: string;
-  lag: number;
-  queued?: number;
-  queuedIsEstimate?: boolean;
-  sent: number;
-  received: number;
-  dropped: number;
-  failures?: number;
-  notes?: string[];
-}
-
-const COLUMNS: Column<Bridge>[] = [
+const COLUMNS: Column<BridgeItem>[] = [
   {
     title: 'Bridge',
     cell: ({ name, session }) => <a href={link('consumers', { protocol: 'mqtt', id: session })}>{name}</a>,

@@ -1,6 +1,7 @@
 import { useState } from 'preact/hooks';
+import type { Page } from '../../admin/http/paging.ts';
+import type { ClearedRetained, RetainedItem } from '../../admin/mqtt/retained.ts';
 import { get, send } from '../api/client.ts';
-import type { Page } from '../api/types.ts';
 import { plural } from '../format/numbers.ts';
 import { withQuery } from '../state/route.ts';
 import { Input } from '../ui/controls.tsx';
@@ -15,12 +16,12 @@ export function ClearRetained({ initialFilter, close }: { initialFilter: string;
   const [filter, setFilter] = useState(initialFilter);
   const url = withQuery('mqtt/retained', { filter });
   const countMatches = async () =>
-    (await send<{ cleared: number }>('DELETE', withQuery(url, { dryRun: true }))).cleared;
+    (await send<ClearedRetained>('DELETE', withQuery(url, { dryRun: true }))).cleared;
   async function preview() {
     const count = await countMatches();
     if (count === 0)
       throw new FieldError('filter', 'No retained message that you may clear matches this filter.');
-    const { items } = await get<Page<{ topic: string }>>(withQuery(url, { limit: EXAMPLES_MAX }));
+    const { items } = await get<Page<RetainedItem>>(withQuery(url, { limit: EXAMPLES_MAX }));
     return new Confirmation({
       label: `Clear ${plural(count, 'message')}`,
       effect: (

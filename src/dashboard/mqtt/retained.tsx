@@ -1,8 +1,9 @@
 // The retained messages that match a topic filter.
 import { useState } from 'preact/hooks';
+import type { Page } from '../../admin/http/paging.ts';
+import type { RetainedItem } from '../../admin/mqtt/retained.ts';
 import { send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
-import type { EncodedValue, Page } from '../api/types.ts';
 import { checkTopicFilter } from '../format/mqtt-topics.ts';
 import { formatBytes, formatTime } from '../format/numbers.ts';
 import { previewValue } from '../format/payload.ts';
@@ -18,13 +19,7 @@ import type { Column } from '../ui/table.tsx';
 import { Time } from '../ui/time.tsx';
 import { CLEARING_NOTE } from './clear-retained.tsx';
 
-interface Message extends EncodedValue {
-  topic: string;
-  bytes: number;
-  timestampMs: number;
-}
-
-const COLUMNS: Column<Message>[] = [
+const COLUMNS: Column<RetainedItem>[] = [
   {
     title: 'Topic',
     class: 'mono key',
@@ -80,7 +75,7 @@ function FilterForm({ filter }: { filter: string }) {
 }
 
 export function RetainedMessage({ topic }: { topic: string }) {
-  const page = useApi<Page<Message>>(withQuery('mqtt/retained', { filter: topic, limit: 1 }), 0);
+  const page = useApi<Page<RetainedItem>>(withQuery('mqtt/retained', { filter: topic, limit: 1 }), 0);
   return (
     <Dialog wide title={topic} onClose={() => setParams({ retained: '' })}>
       <Loaded resource={page}>

@@ -1,9 +1,9 @@
 // The MQTT topic hierarchy. Each level is loaded when it is expanded.
 import { useEffect, useRef, useState } from 'preact/hooks';
+import type { TreeLevel, TreeNode } from '../../admin/mqtt/topic-tree.ts';
 import { useApi, useDebounced } from '../api/hooks.ts';
-import type { Page, Position } from '../api/types.ts';
 import { formatAge, formatTime, plural } from '../format/numbers.ts';
-import { type PayloadPreview, previewText } from '../format/payload-preview.ts';
+import { previewText } from '../format/payload-preview.ts';
 import { recordLink } from '../records/query.ts';
 import { link, linkWith, navigate, setParams, useParams, withQuery } from '../state/route.ts';
 import { Input } from '../ui/controls.tsx';
@@ -11,17 +11,6 @@ import { Form } from '../ui/form.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Pager, SearchBox } from '../ui/paged-table.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
-
-interface TreeNode {
-  topic: string;
-  hasChildren: boolean;
-  topics: number;
-  hasMoreTopics: boolean;
-  recentMessages: number;
-  kafkaTopic: string | null;
-  latest: (Position & PayloadPreview & { timestampMs: number }) | null;
-  retained: PayloadPreview | null;
-}
 
 const POLL_MS = 5000;
 /** Each expanded level is polled, so expanding another one folds the oldest. */
@@ -75,10 +64,7 @@ function Level({ url, isSearch = false }: { url: string; isSearch?: boolean }) {
     cursorsByUrl.set(url, changed);
     setCursors(changed);
   }
-  const page = useApi<Page<TreeNode> & { partial: boolean; partialReason: string | null }>(
-    withQuery(url, { cursor: cursors.at(-1) }),
-    POLL_MS,
-  );
+  const page = useApi<TreeLevel>(withQuery(url, { cursor: cursors.at(-1) }), POLL_MS);
   return (
     <Loaded resource={page}>
       {({ items, next, partial, partialReason }) => (

@@ -1,20 +1,9 @@
+import type { Page } from '../../admin/http/paging.ts';
+import type { NodeBackup } from '../../admin/node/backup-status.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Page } from '../api/types.ts';
 import { formatAge, formatBytes, formatTime } from '../format/numbers.ts';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Table } from '../ui/table.tsx';
-
-interface NodeBackup {
-  nodeId: number;
-  state: string;
-  url?: string;
-  lastPoint?: { timeMs: number };
-  ageMs?: number;
-  isOverdue: boolean;
-  error?: string;
-  warning?: string;
-  storedBytes?: number;
-}
 
 export function Backup() {
   const nodes = useApi<Page<NodeBackup>>('backups').data?.items.filter(({ ageMs }) => ageMs !== undefined);

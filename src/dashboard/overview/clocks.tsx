@@ -1,6 +1,7 @@
+import type { Page } from '../../admin/http/paging.ts';
+import type { NodeClock } from '../../admin/node/clock.ts';
 import { send } from '../api/client.ts';
 import { useApi, useRole } from '../api/hooks.ts';
-import type { Page } from '../api/types.ts';
 import { formatSpan } from '../devices/device.ts';
 import { formatTime } from '../format/numbers.ts';
 import { Confirm } from '../ui/dialog.tsx';
@@ -8,14 +9,6 @@ import { Badge, Card } from '../ui/layout.tsx';
 import { Empty } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
 import { Time } from '../ui/time.tsx';
-
-interface NodeClock {
-  nodeId: number;
-  state: string;
-  timeMs: number;
-  systemTimeMs: number;
-  unconfirmedMs: number;
-}
 
 const DAY_MS = 86_400_000;
 

@@ -1,17 +1,11 @@
-import type { Protocol } from '../api/types.ts';
+import type { HistoryItem } from '../../admin/monitoring/overview-routes.ts';
 import { formatBytes } from '../format/numbers.ts';
 import { Chart } from '../ui/chart.tsx';
 import { Card, PROTOCOL_NAMES } from '../ui/layout.tsx';
 
 type ProtocolMetric = 'appended' | 'delivered' | 'connections';
 
-export interface Sample extends Record<ProtocolMetric, Record<Protocol, number>> {
-  atMs: number;
-  logBytes: number;
-  worstUnread: number;
-}
-
-export function HistoryCharts({ samples }: { samples: readonly Sample[] }) {
+export function HistoryCharts({ samples }: { samples: readonly HistoryItem[] }) {
   const timesMs = samples.map(({ atMs }) => atMs);
   const byProtocol = (metric: ProtocolMetric) =>
     (['kafka', 'mqtt', 'http'] as const).map((protocol) => ({

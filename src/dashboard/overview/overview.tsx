@@ -1,6 +1,10 @@
+import type { Page } from '../../admin/http/paging.ts';
+import type { HistoryItem, Overview as Summary } from '../../admin/monitoring/overview-routes.ts';
+import type { Problem } from '../../admin/monitoring/problems.ts';
+import type { HubInfo } from '../../admin/node/info.ts';
 import { outage } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Consumer, Page, Protocol } from '../api/types.ts';
+import type { Protocol } from '../api/types.ts';
 import { formatLag } from '../consumers/lag.ts';
 import {
   formatBytes,
@@ -19,35 +23,20 @@ import { Table } from '../ui/table.tsx';
 import { Backup } from './backup.tsx';
 import { Clocks } from './clocks.tsx';
 import { FirstMessage } from './first-message.tsx';
-import { HistoryCharts, type Sample } from './history-charts.tsx';
-import { type Problem, Problems } from './problems.tsx';
+import { HistoryCharts } from './history-charts.tsx';
+import { Problems } from './problems.tsx';
 import { Scrub } from './scrub.tsx';
 import { Volumes } from './volumes.tsx';
-
-interface Summary {
-  topics: number;
-  records: number;
-  logBytes: number;
-  uncompressedLogBytes: number;
-  disk: { totalBytes: number; usableBytes: number } | null;
-  flushedBytesPerDay: number | null;
-  connections: Record<Protocol, number>;
-  busiestTopics: { topic: string; recordsPerSecond: number }[];
-  laggingConsumers: Pick<
-    Consumer,
-    'protocol' | 'id' | 'lag' | 'uncommittedRecords' | 'queued' | 'queuedIsEstimate'
-  >[];
-}
 
 const RANGES: Record<string, string> = { 5: '5 min', 15: '15 min', 60: '1 hour' };
 
 export function Overview() {
   const { minutes = '60' } = useParams<'minutes'>();
-  const info = useApi<{ version: string; nodeId: number; startedAtMs: number }>('info').data;
+  const info = useApi<HubInfo>('info').data;
   const summary = useApi<Summary>('overview');
-  const { data: problems, error } = useApi<Page<Problem> & { unavailableNodes?: number[] }>('problems');
+  const { data: problems, error } = useApi<Page<Problem>>('problems');
   const isDown = useStore(outage) !== undefined;
-  const history = useApi<Page<Sample>>(withQuery('history', { minutes }));
+  const history = useApi<Page<HistoryItem>>(withQuery('history', { minutes }));
   return (
     <>
       <PageHeader
@@ -95,7 +84,7 @@ function byUnread(consumers: Summary['laggingConsumers']): Summary['laggingConsu
     .sort((a, b) => (b.queued ?? b.lag) - (a.queued ?? a.lag));
 }
 
-function Stats({ summary, latest }: { summary: Summary; latest: Sample | undefined }) {
+function Stats({ summary, latest }: { summary: Summary; latest: HistoryItem | undefined }) {
   const { connections, disk, flushedBytesPerDay } = summary;
   const [worst] = byUnread(summary.laggingConsumers);
   const rate = (rates?: Record<Protocol, number>) =>

@@ -1,10 +1,4 @@
-export interface Problem {
-  kind: string;
-  severity: 'error' | 'warning';
-  message: string;
-  link: string;
-  nodeId?: number;
-}
+import type { Problem } from '../../admin/monitoring/problems.ts';
 
 export function Problems({ items }: { items: readonly Problem[] }) {
   if (items.length === 0) return null;

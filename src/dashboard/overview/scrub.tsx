@@ -1,18 +1,10 @@
+import type { Page } from '../../admin/http/paging.ts';
+import type { NodeScrub } from '../../admin/node/scrub.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Page } from '../api/types.ts';
 import { formatTime } from '../format/numbers.ts';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Empty } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
-
-interface NodeScrub {
-  nodeId: number;
-  state: string;
-  progress: number | null;
-  completedAtMs: number | null;
-  damagedSegments: number;
-  damaged: { topic: string; partition: number; offset: number; endOffset: number }[];
-}
 
 export function Scrub() {
   const nodes = useApi<Page<NodeScrub>>('scrub').data?.items;

@@ -1,35 +1,11 @@
+import type { Page } from '../../admin/http/paging.ts';
+import type { Volume, VolumeMove } from '../../admin/node/volumes.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Page } from '../api/types.ts';
 import { formatBytes, formatCount } from '../format/numbers.ts';
 import { link } from '../state/route.ts';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Empty } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
-
-interface Move {
-  topic: string;
-  partition: number;
-  from: string;
-  to: string;
-  copiedBytes: number;
-  totalBytes: number;
-  error: string | null;
-}
-
-interface Volume {
-  nodeId: number;
-  name: string;
-  path: string;
-  state: 'online' | 'below-reserve' | 'offline';
-  problem: string | null;
-  default: boolean;
-  cordoned: boolean;
-  partitions: number;
-  logBytes: number;
-  totalBytes: number | null;
-  usableBytes: number | null;
-  moves: Move[];
-}
 
 /** Shown only if a node has a pool. */
 export function Volumes() {
@@ -93,7 +69,7 @@ function State({ state, cordoned, default: isDefault }: Volume) {
   );
 }
 
-function progressOf({ copiedBytes, totalBytes, error }: Move): string {
+function progressOf({ copiedBytes, totalBytes, error }: VolumeMove): string {
   if (error !== null) return `Retrying: ${error}`;
   return totalBytes === 0 ? 'Waiting' : `${formatBytes(copiedBytes)} of ${formatBytes(totalBytes)}`;
 }

@@ -1,10 +1,11 @@
 // Draws each series as steps of averages within a band from minimum to maximum. Dragging selects a range.
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
+import type { SeriesPoint } from '../../admin/series/schemas.ts';
 import { formatLocalTime, formatReading, formatTime, shorten } from '../format/numbers.ts';
 import { useStore } from '../state/store.ts';
 import { theme } from '../state/theme.ts';
-import { lastValueOf, type Plot, type Point, type Series } from './load.ts';
+import { lastValueOf, type Plot, type Series } from './load.ts';
 import type { Range } from './range.ts';
 import { stepsOf } from './steps.ts';
 
@@ -156,7 +157,7 @@ function draw(chart: uPlot, plot: Plot, series: Series, color: string): void {
   ctx.restore();
 }
 
-function pointLabel(point: Point | undefined): string {
+function pointLabel(point: SeriesPoint | undefined): string {
   if (point === undefined) return '–';
   const { min, max, avg } = point;
   if (min === max) return formatReading(min);

@@ -1,37 +1,16 @@
 // Loads a plot from GET /api/v1/series in consecutive parts, which gives progress and keeps each request short.
+
+import type { SeriesPoint, SeriesResponse } from '../../admin/series/schemas.ts';
 import { ApiError, get } from '../api/client.ts';
 import { parseAddressTime } from '../format/times.ts';
 import { type Query, withQuery } from '../state/route.ts';
 import { partsOf, type Range, stepOf } from './range.ts';
 
-export type Point = Readonly<Record<'timeMs' | 'count' | 'min' | 'max' | 'avg' | 'first' | 'last', number>>;
-
-export interface Series {
-  readonly topic: string;
-  /** Null for the payload itself. */
-  readonly field: string | null;
-  /** The last reading before the range. A series that has one may have no points. */
-  readonly previous?: { readonly timeMs: number; readonly value: number } | undefined;
-  readonly points: readonly Point[];
-}
+export type Series = Omit<SeriesResponse['series'][number], 'notNumbers'>;
 
 export const lastValueOf = ({ points, previous }: Series): number => points.at(-1)?.last ?? previous!.value;
 
-interface Limits {
-  readonly retention?:
-    | { readonly startMs: number; readonly suggestedDays?: number; readonly kafkaTopic?: string }
-    | undefined;
-  /** Set if previous readings before this time were not searched. */
-  readonly previousFromMs?: number | undefined;
-}
-
-interface SeriesResponse extends Range, Limits {
-  readonly series: readonly Series[];
-  readonly notNumbers: number;
-  readonly isPartial: boolean;
-  readonly partialReason?: string;
-  readonly partialMessage?: string;
-}
+type Limits = Pick<SeriesResponse, 'retention' | 'previousFromMs'>;
 
 /** A query that has reached the hub's time limit continues from the hub's cache when it is repeated. */
 const ATTEMPTS_MAX = 10;
@@ -138,7 +117,7 @@ function withOlderPart(plot: Plot, part: SeriesResponse): Plot {
 }
 
 /** Buckets follow local time, so two parts can share one. */
-function joinPoints(older: readonly Point[], newer: readonly Point[]): Point[] {
+function joinPoints(older: readonly SeriesPoint[], newer: readonly SeriesPoint[]): SeriesPoint[] {
   const [a, b] = [older.at(-1), newer[0]];
   if (a === undefined || a.timeMs !== b?.timeMs) return [...older, ...newer];
   const count = a.count + b.count;

@@ -1,5 +1,6 @@
 // Leads from a plot to the records of the same topics and times.
 import { useEffect, useState } from 'preact/hooks';
+import type { ResolvedFilter } from '../../admin/mqtt/mappings.ts';
 import { send } from '../api/client.ts';
 import { useRole } from '../api/hooks.ts';
 import { UNPLOTTED_FILTERS } from '../records/query.ts';
@@ -62,7 +63,7 @@ function useSources({ filters, kafkaTopic }: PlotQuery): Source[] {
 
 /** The plot itself reports an invalid filter. */
 function sourcesOf(filter: string): Promise<Source[]> {
-  return send<{ topics: { topic: string }[] }>('POST', 'mappings:resolve', { filter }).then(
+  return send<ResolvedFilter>('POST', 'mappings:resolve', { filter }).then(
     ({ topics }) => topics.map(({ topic }) => ({ topic, mqttFilter: filter })),
     () => [],
   );

@@ -1,8 +1,10 @@
 // Summarizes each series of a plot. Its minimum and maximum link to the time at which they occurred.
+
+import type { SeriesPoint } from '../../admin/series/schemas.ts';
 import { formatCount, formatReading, formatTime } from '../format/numbers.ts';
 import { linkWith } from '../state/route.ts';
 import { Table } from '../ui/table.tsx';
-import { lastValueOf, type Plot, type Point, type Series } from './load.ts';
+import { lastValueOf, type Plot, type Series } from './load.ts';
 import { rangeParams } from './range.ts';
 
 /** The buckets shown on each side of an extreme. */
@@ -11,7 +13,7 @@ const CONTEXT_BUCKETS = 5;
 const countOf = ({ points }: Series) => points.reduce((sum, { count }) => sum + count, 0);
 
 export function SeriesTable({ plot, series }: { plot: Plot; series: readonly Series[] }) {
-  const extreme = ({ timeMs }: Point, value: number) => {
+  const extreme = ({ timeMs }: SeriesPoint, value: number) => {
     const marginMs = CONTEXT_BUCKETS * plot.stepMs;
     const range = rangeParams({ fromMs: timeMs - marginMs, toMs: timeMs + plot.stepMs + marginMs });
     return (

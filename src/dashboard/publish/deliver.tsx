@@ -1,3 +1,4 @@
+import type { Recipients } from '../../admin/commands/group-routes.ts';
 import { ApiError, get, send } from '../api/client.ts';
 import { plural } from '../format/numbers.ts';
 import { withQuery } from '../state/route.ts';
@@ -38,7 +39,7 @@ async function countGroupRecipients(topic: string): Promise<number> {
   const to = topic.split('/').find((level) => level.startsWith('@'));
   if (to === undefined) return 0;
   try {
-    const group = await get<{ devices: number; mqttTopic: string }>(withQuery('command-recipients', { to }));
+    const group = await get<Recipients>(withQuery('command-recipients', { to }));
     return `${topic}/`.startsWith(`${group.mqttTopic}/`) ? group.devices : 0;
   } catch (error) {
     if (error instanceof ApiError && [400, 403, 404, 409].includes(error.status)) return 0;

@@ -1,4 +1,5 @@
 import { useMemo } from 'preact/hooks';
+import type { Appended } from '../../admin/records/produce-route.ts';
 import { path } from '../api/client.ts';
 import type { LogRecord, Position } from '../api/types.ts';
 import { editableValue } from '../format/payload.ts';
@@ -47,7 +48,7 @@ export function KafkaEditor({
   );
   function produce() {
     onStored(undefined);
-    return deliver<{ records: [Omit<Position, 'topic'>] }>({
+    return deliver<Appended>({
       url: path`topics/${topic}/records`,
       body: {
         // An empty field means a null key, unless the original key was empty.
@@ -61,7 +62,8 @@ export function KafkaEditor({
       deletion: isTombstone
         ? `In a compacted topic, a tombstone deletes every record with the key "${key}".`
         : undefined,
-      onStored: ({ records }) => onStored({ topic, ...records[0] }),
+      onStored: ({ records }) =>
+        onStored({ topic, partition: records[0]!.partition, offset: records[0]!.offset! }),
     });
   }
   return (

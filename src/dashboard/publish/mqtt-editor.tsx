@@ -1,5 +1,7 @@
 import { useMemo } from 'preact/hooks';
-import type { LogRecord, MqttForm, Position } from '../api/types.ts';
+import type { Published } from '../../admin/mqtt/publish.ts';
+import type { MqttForm } from '../../admin/mqtt/record-forms.ts';
+import type { LogRecord, Position } from '../api/types.ts';
 import { checkTopicName } from '../format/mqtt-topics.ts';
 import { editableValue } from '../format/payload.ts';
 import { formatQuantity, parseQuantity } from '../format/quantities.ts';
@@ -46,7 +48,7 @@ export function MqttEditor({ record, message, onStored }: Props) {
     const clears = values.retain && values.payload === '';
     const deletion = clears ? `An empty payload deletes the retained message of ${values.topic}.` : undefined;
     onStored(undefined);
-    return deliver<Position>({
+    return deliver<Published>({
       url: 'mqtt/publish',
       body,
       address: values.topic,

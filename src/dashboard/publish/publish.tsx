@@ -1,6 +1,7 @@
 import { useState } from 'preact/hooks';
+import type { MqttForm, RecordForms } from '../../admin/mqtt/record-forms.ts';
 import { useApi, useMayPublish } from '../api/hooks.ts';
-import type { LogRecord, MqttForm, Position, RecordForms } from '../api/types.ts';
+import type { LogRecord, Position } from '../api/types.ts';
 import { recordLink, recordUrl } from '../records/query.ts';
 import { useParams } from '../state/route.ts';
 import { Segmented } from '../ui/controls.tsx';

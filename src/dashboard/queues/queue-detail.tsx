@@ -1,6 +1,8 @@
 import { useState } from 'preact/hooks';
+import type { QueueDetail as Queue, QueueGivenUp, QueueItem, Redriven } from '../../admin/queues/schemas.ts';
 import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
+import type { Position } from '../api/types.ts';
 import { formatAge, formatCount, formatTime, plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Confirm } from '../ui/dialog.tsx';
@@ -8,63 +10,9 @@ import { Badge, Card, Facts, PageHeader, ProtocolBadge, Stat } from '../ui/layou
 import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
-import {
-  Dismiss,
-  DismissRecord,
-  givenUpRecords,
-  lostRecords,
-  nameOf,
-  type Position,
-  RecordLink,
-} from './undelivered.tsx';
+import { Dismiss, DismissRecord, givenUpRecords, lostRecords, nameOf, RecordLink } from './undelivered.tsx';
 
-interface Progress {
-  backlog: number;
-  inFlight: number;
-  oldestTimestampMs: number | null;
-}
-
-export interface QueueSummary extends Progress {
-  name: string;
-  filter: string | null;
-  waiting: number;
-  givenUp: number;
-  lost?: number;
-  deadLetters?: number;
-  countsSinceMs?: number;
-  kafkaMembers: number;
-  mqttMembers: number;
-  deadLetterTopic: string | null;
-  counts: Record<
-    'accepted' | 'released' | 'expired' | 'deadLettered' | 'discarded' | 'removed' | 'forgotten',
-    number
-  >;
-  problem: string | null;
-  warning: string | null;
-}
-
-interface Queue extends QueueSummary {
-  members: { protocol: 'kafka' | 'mqtt'; clientId: string; host: string; inFlight: number }[];
-  partitions: (Progress & { topic: string; partition: number; startOffset: number })[];
-  failedRecords?: FailedRecord[];
-  deadLetterRange?: object;
-}
-
-interface FailedRecord extends Position {
-  attempts: number;
-  state: keyof typeof FAILED_STATES;
-}
-
-interface GivenUpRecord extends Position {
-  deliveryCount: number;
-  cause: 'rejected' | 'exhausted';
-}
-
-interface Redriven {
-  count: number;
-  missing: number;
-  isComplete: boolean;
-}
+type FailedRecord = NonNullable<Queue['failedRecords']>[number];
 
 const MEMBER_COLUMNS: Column<Queue['members'][number]>[] = [
   { title: 'Client ID', class: 'fill', cell: ({ clientId }) => clientId },
@@ -106,7 +54,7 @@ const FAILED_COLUMNS: Column<FailedRecord>[] = [
   { title: 'State', cell: ({ state }) => FAILED_STATES[state] },
 ];
 
-const givenUpColumns = (url: string): Column<GivenUpRecord>[] => [
+const givenUpColumns = (url: string): Column<QueueGivenUp>[] => [
   RECORD_COLUMN,
   { title: 'Deliveries', class: 'number optional', cell: ({ deliveryCount }) => deliveryCount },
   { title: 'Cause', cell: ({ cause }) => cause },
@@ -114,7 +62,7 @@ const givenUpColumns = (url: string): Column<GivenUpRecord>[] => [
 ];
 
 /** Names the worst condition of a queue, if it has one. */
-export function QueueBadge({ problem, deadLetters = 0, givenUp, lost = 0, waiting }: QueueSummary) {
+export function QueueBadge({ problem, deadLetters = 0, givenUp, lost = 0, waiting }: QueueItem) {
   if (problem !== null) return <Badge tone="bad">failing</Badge>;
   if (deadLetters > 0) return <Badge tone="warning">{plural(deadLetters, 'dead letter')}</Badge>;
   if (givenUp > 0) return <Badge tone="warning">{formatCount(givenUp)} given up</Badge>;

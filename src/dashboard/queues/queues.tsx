@@ -1,3 +1,4 @@
+import type { QueueItem } from '../../admin/queues/schemas.ts';
 import { formatCount } from '../format/numbers.ts';
 import { link, useParams } from '../state/route.ts';
 import { Card, PageHeader } from '../ui/layout.tsx';
@@ -5,9 +6,9 @@ import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
 import { Time } from '../ui/time.tsx';
-import { QueueBadge, QueueDetail, type QueueSummary } from './queue-detail.tsx';
+import { QueueBadge, QueueDetail } from './queue-detail.tsx';
 
-const COLUMNS: Column<QueueSummary>[] = [
+const COLUMNS: Column<QueueItem>[] = [
   {
     title: 'Queue',
     class: 'fill',

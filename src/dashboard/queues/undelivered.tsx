@@ -1,8 +1,9 @@
 // The records that a queue or sink has not delivered: their links, and their dismissal.
 import { useEffect, useState } from 'preact/hooks';
+import type { Page } from '../../admin/http/paging.ts';
 import { get, send } from '../api/client.ts';
 import type { Resource } from '../api/hooks.ts';
-import type { Page } from '../api/types.ts';
+import type { Position } from '../api/types.ts';
 import { plural } from '../format/numbers.ts';
 import { recordLink } from '../records/query.ts';
 import { withQuery } from '../state/route.ts';
@@ -12,12 +13,6 @@ import { Form } from '../ui/form.tsx';
 import { Loaded } from '../ui/states.tsx';
 
 const RECORDS_PER_REQUEST = 1000;
-
-export interface Position {
-  topic: string;
-  partition: number;
-  offset: number;
-}
 
 export const nameOf = ({ topic, partition, offset }: Position) => `${topic}/${partition} offset ${offset}`;
 

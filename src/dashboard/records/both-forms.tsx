@@ -1,11 +1,13 @@
 // A record as Kafka consumers and MQTT subscribers receive it, with the mapping rule in between.
-import type { LogRecord, MqttForm, RecordForms, TopicSource } from '../api/types.ts';
+
+import type { MqttForm, RecordForms } from '../../admin/mqtt/record-forms.ts';
+import type { LogRecord } from '../api/types.ts';
 import { formatTime } from '../format/numbers.ts';
 import { isText, keyOf, previewValue } from '../format/payload.ts';
 import { Badge, Card, Facts } from '../ui/layout.tsx';
 import { Empty } from '../ui/states.tsx';
 
-export const TOPIC_SOURCES: Readonly<Record<TopicSource, string>> = {
+export const TOPIC_SOURCES: Readonly<Record<MqttForm['by'], string>> = {
   header: 'The mqtt.topic header sets the MQTT topic.',
   rule: 'The rule, applied in reverse, gives the MQTT topic.',
   key: 'The key is the MQTT topic, because it maps to this Kafka topic.',

@@ -1,7 +1,8 @@
 import { useState } from 'preact/hooks';
+import type { RecordForms } from '../../admin/mqtt/record-forms.ts';
 import { API_ROOT } from '../api/client.ts';
 import { useApi, useMayPublish } from '../api/hooks.ts';
-import type { LogRecord, RecordForms } from '../api/types.ts';
+import type { LogRecord } from '../api/types.ts';
 import { formatBytes } from '../format/numbers.ts';
 import { keyOf } from '../format/payload.ts';
 import { link, setParams, withQuery } from '../state/route.ts';

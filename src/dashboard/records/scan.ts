@@ -1,4 +1,7 @@
 // Reads records in steps of bounded size, so that a long search reports progress and can be stopped.
+
+import type { RecordsEnd } from '../../admin/records/ndjson.ts';
+import type { PartitionOffsets, TopicOffsets } from '../../admin/topics/offset-routes.ts';
 import { get, path, request, splitBody } from '../api/client.ts';
 import type { LogRecord } from '../api/types.ts';
 import { formatCount } from '../format/numbers.ts';
@@ -13,20 +16,14 @@ const METADATA_CHARACTERS_MAX = 64 * 1024 * 1024;
 const WIDENING_FACTOR = 10;
 const DATE_MS_MAX = Date.UTC(9999, 0);
 
-export interface Scan {
+/** The trailer of a request with `scanBytes`, which always has both counts. */
+type End = RecordsEnd & { scannedOffsets: number; remainingOffsets: number };
+
+export interface Scan extends Pick<End, 'scannedOffsets' | 'remainingOffsets' | 'next' | 'warning'> {
   records: LogRecord[];
-  scannedOffsets: number;
-  remainingOffsets: number;
-  next: string | null;
-  /** Set if the range begins before the log. */
-  warning?: string | undefined;
 }
 
 export const EMPTY_SCAN: Scan = { records: [], scannedOffsets: 0, remainingOffsets: 0, next: null };
-
-interface End extends Omit<Scan, 'records'> {
-  error?: { message: string };
-}
 
 /** Makes one request, and passes the records of each network chunk to `onRecords`. */
 export async function readStep(
@@ -64,13 +61,6 @@ export function scanRecords(query: RecordQuery, extra: Query, signal: AbortSigna
     : scanRange(query, range, { keep: 'first', count: PAGE_RECORDS }, signal);
 }
 
-interface PartitionOffsets {
-  partition: number;
-  logStart: number;
-  lastStable: number;
-  at: [oldestMatch: { offset: number }, end: { offset: number }];
-}
-
 /**
  * The log is read forwards, so the search widens a window of offsets. A busy partition's window covers less time than a
  * quiet one's, so `count` matches are not enough: each window must hold that many, or reach back to the oldest of them.
@@ -92,7 +82,7 @@ async function* scanLast(
     const oldestMs = Math.min(DATE_MS_MAX, ...scan.records.map(({ timestampMs }) => timestampMs));
     const oldest =
       scan.records.length < count || oldestMs < 0 ? 'earliest' : new Date(oldestMs).toISOString();
-    const { partitions } = await get<{ partitions: PartitionOffsets[] }>(
+    const { partitions } = await get<TopicOffsets>(
       withQuery(path`topics/${query.topic}/offsets`, {
         at: `${oldest},${extra['to'] ?? 'latest'}`,
         partition: query.partition || undefined,
@@ -102,7 +92,7 @@ async function* scanLast(
     const offsets = partitions.reduce((sum, { logStart, lastStable }) => sum + lastStable - logStart, 0);
     const isSettled = ({ partition, lastStable, at: [oldestMatch, end] }: PartitionOffsets) =>
       (matches.get(partition) ?? 0) >= count ||
-      Math.min(end.offset, lastStable) - window <= oldestMatch.offset;
+      Math.min(end!.offset, lastStable) - window <= oldestMatch!.offset;
     if (scan.scannedOffsets >= offsets || partitions.every(isSettled)) return;
   }
 }

@@ -1,8 +1,8 @@
+import type { Page } from '../../admin/http/paging.ts';
+import type { TopicValidation } from '../../admin/topics/validation-routes.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Page } from '../api/types.ts';
 import { formatCount } from '../format/numbers.ts';
 import { link, withQuery } from '../state/route.ts';
-import type { ValidationStatus } from '../topics/validation.tsx';
 import { Card } from '../ui/layout.tsx';
 import { Pager, usePaging } from '../ui/paged-table.tsx';
 import { Loaded } from '../ui/states.tsx';
@@ -11,7 +11,7 @@ import { Table } from '../ui/table.tsx';
 /** The topics and bindings whose messages must match a subject. */
 export function ValidatedTopics({ subject }: { subject: string }) {
   const paging = usePaging(subject);
-  const page = useApi<Page<ValidationStatus>>(
+  const page = useApi<Page<TopicValidation>>(
     withQuery('validation', { limit: 1000, cursor: paging.cursors.at(-1) }),
   );
   return (
@@ -37,7 +37,7 @@ export function ValidatedTopics({ subject }: { subject: string }) {
   );
 }
 
-function scopesOf(status: ValidationStatus, subject: string): string[] {
+function scopesOf(status: TopicValidation, subject: string): string[] {
   const { topic, strategy, bindings, checksUnbound } = status;
   const filters = (bindings ?? []).filter((binding) => binding.subject === subject).map(({ mqtt }) => mqtt);
   const isOwn = subject === status.subject || (strategy !== undefined && subject.startsWith(`${topic}-`));

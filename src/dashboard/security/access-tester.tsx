@@ -1,15 +1,10 @@
 import { useState } from 'preact/hooks';
+import type { DecisionItem } from '../../admin/security/rules.ts';
 import { send } from '../api/client.ts';
 import { Input, Select, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { Card } from '../ui/layout.tsx';
-import { describeRule, KINDS, OPERATIONS, type Rule } from './rule-model.ts';
-
-interface Decision {
-  allowed: boolean;
-  reason: string;
-  rule: Rule | null;
-}
+import { describeRule, KINDS, OPERATIONS } from './rule-model.ts';
 
 export function AccessTester() {
   const [values, bind, setValues] = useFields({
@@ -20,11 +15,11 @@ export function AccessTester() {
     clientId: '',
     from: '',
   });
-  const [result, setResult] = useState<Decision & { values: object }>();
+  const [result, setResult] = useState<DecisionItem & { values: object }>();
   const { kind, clientId, from } = values;
   async function test() {
     const body = { ...values, clientId: clientId || undefined, from: from || undefined };
-    setResult({ values, ...(await send<Decision>('POST', 'access/test', body)) });
+    setResult({ values, ...(await send<DecisionItem>('POST', 'access/test', body)) });
   }
   return (
     <Card title="Access tester">

@@ -1,17 +1,12 @@
-export interface Rule {
-  id: string;
-  source: 'file' | 'runtime';
-  user: string;
+import type { RuleItem } from '../../admin/security/rules.ts';
+
+/** A stored rule, or the unvalidated values of the form. */
+interface NewRule extends Pick<RuleItem, 'user' | 'name' | 'prefixed' | 'overridable'> {
   from?: string | undefined;
   effect: string;
   operations: string[];
   kind: string;
-  name: string;
-  prefixed: boolean;
-  overridable?: boolean;
 }
-
-type NewRule = Omit<Rule, 'id' | 'source'>;
 
 export const KINDS = {
   topic: 'Kafka topic',

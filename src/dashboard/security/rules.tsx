@@ -1,4 +1,5 @@
 import { useState } from 'preact/hooks';
+import type { AddedRules, RuleItem } from '../../admin/security/rules.ts';
 import { type ApiError, path, send } from '../api/client.ts';
 import { Checkbox, Input, Select, useFields } from '../ui/controls.tsx';
 import { Action, Confirm } from '../ui/dialog.tsx';
@@ -9,9 +10,9 @@ import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
 import { ConnectedClients } from './connected-clients.tsx';
-import { describeAccess, describeRule, KINDS, OPERATIONS, type Rule } from './rule-model.ts';
+import { describeAccess, describeRule, KINDS, OPERATIONS } from './rule-model.ts';
 
-const COLUMNS: Column<Rule>[] = [
+const COLUMNS: Column<RuleItem>[] = [
   {
     title: 'Effect',
     cell: ({ effect }) => <Badge tone={effect === 'allow' ? 'good' : 'bad'}>{effect}</Badge>,
@@ -90,7 +91,7 @@ function RuleForm({ close }: { close(): void }) {
     const rule = { ...values, name: kind === 'cluster' ? '*' : name, from: from || undefined };
     async function run() {
       const body = { rules: [rule], force: isForced || undefined };
-      const added = await send<{ warnings?: string[] }>('POST', 'access/rules', body).catch(blameField);
+      const added = await send<AddedRules>('POST', 'access/rules', body).catch(blameField);
       if (added.warnings === undefined) close();
       else setWarnings(added.warnings);
     }

@@ -1,7 +1,8 @@
 import { useState } from 'preact/hooks';
+import type { Page } from '../../admin/http/paging.ts';
+import type { CreatedToken, TokenItem } from '../../admin/security/users.ts';
 import { path, reloadAll, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Page } from '../api/types.ts';
 import { formatTime } from '../format/numbers.ts';
 import { parseQuantity } from '../format/quantities.ts';
 import { Input, useFields } from '../ui/controls.tsx';
@@ -13,12 +14,12 @@ import { Table } from '../ui/table.tsx';
 
 export function Tokens({ user, close }: { user: string; close(): void }) {
   const url = path`users/${user}/tokens`;
-  const tokens = useApi<Page<{ id: string; label: string; expiresAtMs: number | null }>>(url, 0);
+  const tokens = useApi<Page<TokenItem>>(url, 0);
   const [{ label, expiresAtMs: lifetime }, bind] = useFields({ label: '', expiresAtMs: '' });
   const [secret, setSecret] = useState<string>();
   async function create() {
     const expiresAtMs = lifetime ? Date.now() + parseQuantity('duration', lifetime) : null;
-    setSecret((await send<{ token: string }>('POST', url, { label, expiresAtMs })).token);
+    setSecret((await send<CreatedToken>('POST', url, { label, expiresAtMs })).token);
     reloadAll();
   }
   if (secret !== undefined) {

@@ -1,5 +1,5 @@
+import type { UserItem } from '../../admin/security/users.ts';
 import { path, send } from '../api/client.ts';
-import type { Role } from '../api/types.ts';
 import { plural } from '../format/numbers.ts';
 import { Input, Select, useFields } from '../ui/controls.tsx';
 import { Action, Confirm } from '../ui/dialog.tsx';
@@ -11,14 +11,6 @@ import type { Column } from '../ui/table.tsx';
 import { ConnectedClients } from './connected-clients.tsx';
 import { Tokens } from './tokens.tsx';
 
-interface User {
-  name: string;
-  role: Role | null;
-  source: 'file' | 'runtime';
-  hasPassword: boolean;
-  tokens: unknown[];
-}
-
 const ROLES = {
   '': 'None: access rules only',
   viewer: 'Viewer: reads everything',
@@ -26,7 +18,7 @@ const ROLES = {
   admin: 'Admin: also manages security',
 };
 
-const COLUMNS: Column<User>[] = [
+const COLUMNS: Column<UserItem>[] = [
   { title: 'User', class: 'fill', cell: ({ name }) => name },
   { title: 'Role', cell: ({ role }) => <Badge tone={role ? 'kafka' : undefined}>{role ?? 'none'}</Badge> },
   { title: 'Password', class: 'optional muted', cell: ({ hasPassword }) => (hasPassword ? 'set' : 'none') },
@@ -65,7 +57,7 @@ export function Users() {
   );
 }
 
-function UserActions({ user }: { user: User }) {
+function UserActions({ user }: { user: UserItem }) {
   const { name, source } = user;
   return (
     <>
@@ -92,7 +84,7 @@ function UserActions({ user }: { user: User }) {
   );
 }
 
-function UserForm({ user, close }: { user?: User; close(): void }) {
+function UserForm({ user, close }: { user?: UserItem; close(): void }) {
   const [{ name, password, role }, bind] = useFields({
     name: user?.name ?? '',
     password: '',

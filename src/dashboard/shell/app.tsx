@@ -2,6 +2,7 @@
 
 import type { ComponentChildren } from 'preact';
 import { useEffect, useErrorBoundary } from 'preact/hooks';
+import type { HubInfo } from '../../admin/node/info.ts';
 import { outage, session } from '../api/client.ts';
 import { useApi, useRole, useUnavailableNodes } from '../api/hooks.ts';
 import { ApiReference } from '../reference/api-reference.tsx';
@@ -59,7 +60,7 @@ function Shell() {
 }
 
 function DemoNotice() {
-  if (!useApi<{ isDemo?: true }>('info', 0).data?.isDemo) return null;
+  if (!useApi<HubInfo>('info', 0).data?.isDemo) return null;
   return (
     <div class="notice">
       <span>

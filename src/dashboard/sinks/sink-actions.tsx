@@ -1,6 +1,8 @@
 import { useState } from 'preact/hooks';
+import type { SinkTest, TriedRecord } from '../../admin/sinks/routes.ts';
 import { path, send } from '../api/client.ts';
-import { nameOf, type Position, RecordLink } from '../queues/undelivered.tsx';
+import type { Position } from '../api/types.ts';
+import { nameOf, RecordLink } from '../queues/undelivered.tsx';
 import { Form } from '../ui/form.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
@@ -11,24 +13,13 @@ interface Props {
   close(): void;
 }
 
-type Row = Record<string, string | null>;
-
-interface TriedRecord extends Position {
-  rows: Row[];
-  error: string | null;
-}
-
-interface TestResult {
-  ok: boolean;
-  message: string;
-  records?: TriedRecord[];
-}
+type Row = TriedRecord['rows'][number];
 
 export function TestSink({ sink, close }: Props) {
-  const [result, setResult] = useState<TestResult>();
+  const [result, setResult] = useState<SinkTest>();
   async function test() {
     setResult(undefined);
-    const received = await send<TestResult>('POST', path`sinks/${sink}:test`);
+    const received = await send<SinkTest>('POST', path`sinks/${sink}:test`);
     setResult(received);
     if (!received.ok) throw new Error(received.message);
   }

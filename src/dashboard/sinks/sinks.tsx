@@ -1,4 +1,5 @@
-import { type SinkCondition, sinkState } from '../../admin/forwarder-states.ts';
+import { sinkState } from '../../admin/forwarder-states.ts';
+import type { SinkItem } from '../../admin/sinks/routes.ts';
 import { path, send } from '../api/client.ts';
 import { ResetCursors } from '../consumers/reset-offsets.tsx';
 import { formatAge, formatCount, formatTime, plural } from '../format/numbers.ts';
@@ -19,27 +20,7 @@ const TONES = {
   'topic missing': 'warning',
 } as const;
 
-interface Sink extends SinkCondition {
-  name: string;
-  url: string;
-  topics: string[];
-  sinceMs: number;
-  error: string | null;
-  lag: number | null;
-  written: number;
-  deadLettered: number;
-  skipped: number;
-  lost: number;
-  looped?: number;
-  held?: number;
-  givenUp?: number;
-  undismissed?: { lost: number; deadLetters: number };
-  countsSinceMs?: number;
-  lastError: { message: string; atMs: number } | null;
-  lastRejection: { topic: string; partition: number; offset: number; reason: string } | null;
-}
-
-const COLUMNS: Column<Sink>[] = [
+const COLUMNS: Column<SinkItem>[] = [
   {
     title: 'Sink',
     class: 'key',
@@ -72,7 +53,7 @@ const COLUMNS: Column<Sink>[] = [
   { title: '', cell: (sink) => <Actions {...sink} /> },
 ];
 
-function Actions({ name, state, held = 0 }: Sink) {
+function Actions({ name, state, held = 0 }: SinkItem) {
   const url = path`sinks/${name}`;
   return (
     <>
@@ -121,7 +102,7 @@ function Remedies({
   name,
   givenUp = 0,
   undismissed: { lost, deadLetters } = { lost: 0, deadLetters: 0 },
-}: Sink) {
+}: SinkItem) {
   const url = path`sinks/${name}`;
   const text = `Stop reporting ${plural(deadLetters, 'dead letter')}? They stay in their topic.`;
   return (
@@ -152,7 +133,7 @@ function Remedies({
 }
 
 /** One column for all of these counters leaves room for the sink's name and its errors. */
-function Undelivered({ held = 0, deadLettered, skipped, lost, looped = 0 }: Sink) {
+function Undelivered({ held = 0, deadLettered, skipped, lost, looped = 0 }: SinkItem) {
   const counts = Object.entries({ held, 'dead-lettered': deadLettered, skipped, lost, looped }).filter(
     ([, count]) => count > 0,
   );
@@ -164,7 +145,7 @@ function Undelivered({ held = 0, deadLettered, skipped, lost, looped = 0 }: Sink
   ));
 }
 
-function State(sink: Sink) {
+function State(sink: SinkItem) {
   const {
     sinceMs,
     error,

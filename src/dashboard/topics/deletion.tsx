@@ -1,9 +1,11 @@
 // States which stored records a change of a topic's config would delete.
 import type { ComponentChildren } from 'preact';
+import type { RetentionPreview } from '../../admin/topics/retention-route.ts';
+import type { TopicDetail } from '../../admin/topics/views.ts';
 import { get } from '../api/client.ts';
 import { formatCount, plural } from '../format/numbers.ts';
 import { withQuery } from '../state/route.ts';
-import { type ConfigEntry, formatSetting, limitOf } from './settings.ts';
+import { formatSetting, limitOf } from './settings.ts';
 
 type Config = Readonly<Record<string, string>>;
 
@@ -17,10 +19,10 @@ export async function describeDeletion(
   value: string,
 ): Promise<ComponentChildren> {
   if (!['cleanup.policy', ...RETENTION_LIMITS, ...COMPACTION_DELAYS].includes(name)) return undefined;
-  const { config } = await get<{ config: ConfigEntry[] }>(topicUrl);
+  const { config } = await get<TopicDetail>(topicUrl);
   const before: Config = Object.fromEntries(config.map((entry) => [entry.name, entry.value]));
   const after = { ...before, [name]: value };
-  const { records, excessRecords } = await get<{ records: number; excessRecords: number }>(
+  const { records, excessRecords } = await get<RetentionPreview>(
     withQuery(`${topicUrl}/retention-preview`, {
       ms: limitIn(after, 'delete', 'retention.ms'),
       bytes: limitIn(after, 'delete', 'retention.bytes'),

@@ -1,7 +1,8 @@
 import { useState } from 'preact/hooks';
+import type { PartitionOffsets, TopicOffsets } from '../../admin/topics/offset-routes.ts';
+import type { TopicItem } from '../../admin/topics/views.ts';
 import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Topic } from '../api/types.ts';
 import { formatBytes, formatCount, plural } from '../format/numbers.ts';
 import { fromAddressTime, toAddressTime } from '../format/times.ts';
 import { link, setParams, useParams, withQuery } from '../state/route.ts';
@@ -13,23 +14,10 @@ import { Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
 import { TimeInput } from '../ui/time.tsx';
 
-interface Offsets {
-  partition: number;
-  logStart: number;
-  lastStable: number;
-  highWatermark: number;
-  bytes: number;
-  uncompressedBytes?: number;
-  segments: number;
-  at: [{ offset: number; reason: 'found' | 'end' }];
-}
-
-export function Partitions({ topic, isEditable }: { topic: Topic; isEditable: boolean }) {
+export function Partitions({ topic, isEditable }: { topic: TopicItem; isEditable: boolean }) {
   const { time } = useParams<'time'>();
   const [draft, setDraft] = useState(fromAddressTime(time ?? ''));
-  const offsets = useApi<{ partitions: Offsets[] }>(
-    withQuery(path`topics/${topic.topic}/offsets`, { at: time }),
-  );
+  const offsets = useApi<TopicOffsets>(withQuery(path`topics/${topic.topic}/offsets`, { at: time }));
   return (
     <Card
       title="Partitions"
@@ -49,15 +37,17 @@ export function Partitions({ topic, isEditable }: { topic: Topic; isEditable: bo
   );
 }
 
-function columns(topic: string, time: string | undefined): Column<Offsets>[] {
-  const atTime: Column<Offsets> = {
+function columns(topic: string, time: string | undefined): Column<PartitionOffsets>[] {
+  const atTime: Column<PartitionOffsets> = {
     title: `At ${fromAddressTime(time ?? '')}`,
     class: 'number',
-    cell: ({ partition, at: [{ offset, reason }] }) =>
-      reason === 'end' ? (
+    cell: ({ partition, at: [found] }) =>
+      found!.reason === 'end' ? (
         'none later'
       ) : (
-        <a href={link('records', { topic, partition, seek: 'offset', at: offset })}>{formatCount(offset)}</a>
+        <a href={link('records', { topic, partition, seek: 'offset', at: found!.offset })}>
+          {formatCount(found!.offset)}
+        </a>
       ),
   };
   return [
@@ -79,7 +69,7 @@ function columns(topic: string, time: string | undefined): Column<Offsets>[] {
   ];
 }
 
-function AddPartitions({ topic, partitions, close }: Topic & { close(): void }) {
+function AddPartitions({ topic, partitions, close }: TopicItem & { close(): void }) {
   const [count, setCount] = useState(String(partitions + 1));
   const check = (text: string) => {
     if (Number(text) <= partitions) throw new Error(`The new total must be more than ${partitions}.`);

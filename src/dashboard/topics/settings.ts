@@ -1,14 +1,8 @@
 // Orders a topic's configs and formats their values.
+
+import type { ConfigEntry } from '../../admin/topics/views.ts';
 import { formatBytes, formatCount, plural } from '../format/numbers.ts';
 import { formatQuantity, parseQuantity, type QuantityKind } from '../format/quantities.ts';
-
-export interface ConfigEntry {
-  name: string;
-  value: string;
-  source: 'topic' | 'hub' | 'default';
-  default: string;
-  hasEffect: boolean;
-}
 
 export const UNLIMITED = 'unlimited';
 

@@ -1,3 +1,4 @@
+import type { ConfigEntry } from '../../admin/topics/views.ts';
 import { send } from '../api/client.ts';
 import { Checkbox, useFields } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
@@ -6,14 +7,7 @@ import { Badge, Card } from '../ui/layout.tsx';
 import { Table } from '../ui/table.tsx';
 import { describeDeletion } from './deletion.tsx';
 import { SettingInput } from './setting-input.tsx';
-import {
-  type ConfigEntry,
-  divideSettings,
-  formatSetting,
-  kindOf,
-  toConfigValue,
-  toFieldText,
-} from './settings.ts';
+import { divideSettings, formatSetting, kindOf, toConfigValue, toFieldText } from './settings.ts';
 
 export function TopicConfig({
   url,

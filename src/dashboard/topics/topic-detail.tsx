@@ -1,6 +1,6 @@
+import type { TopicDetail as Detail } from '../../admin/topics/views.ts';
 import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
-import type { Topic } from '../api/types.ts';
 import { ConsumerOrder, ConsumerTable } from '../consumers/consumer-table.tsx';
 import { formatBytes, formatCount, formatUncompressed, plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
@@ -8,13 +8,12 @@ import { Confirm } from '../ui/dialog.tsx';
 import { Card, PageHeader, Stat } from '../ui/layout.tsx';
 import { Loaded } from '../ui/states.tsx';
 import { Partitions } from './partitions.tsx';
-import type { ConfigEntry } from './settings.ts';
 import { TopicConfig } from './topic-config.tsx';
 import { Validation } from './validation.tsx';
 
 export function TopicDetail({ topic }: { topic: string }) {
   const url = path`topics/${topic}`;
-  const resource = useApi<Topic & { config: ConfigEntry[] }>(url);
+  const resource = useApi<Detail>(url);
   const isEditable = resource.data !== undefined && !resource.data.internal && !resource.data.declared;
   return (
     <>

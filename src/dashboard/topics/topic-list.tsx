@@ -1,4 +1,4 @@
-import type { Topic } from '../api/types.ts';
+import type { TopicItem } from '../../admin/topics/views.ts';
 import { formatBytes, formatCount } from '../format/numbers.ts';
 import { linkWith, setParams, useParams, withQuery } from '../state/route.ts';
 import { Checkbox, Segmented } from '../ui/controls.tsx';
@@ -9,7 +9,7 @@ import type { Column } from '../ui/table.tsx';
 
 const SORTS: Record<string, string> = { name: 'By name', records: 'Most records', bytes: 'Largest' };
 
-const COLUMNS: Column<Topic>[] = [
+const COLUMNS: Column<TopicItem>[] = [
   {
     title: 'Topic',
     class: 'fill',

@@ -1,3 +1,4 @@
+import type { ConfigEntry } from '../../admin/topics/views.ts';
 import { ApiError, get, path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { plural } from '../format/numbers.ts';
@@ -5,7 +6,6 @@ import { Input, useFields } from '../ui/controls.tsx';
 import { Action, Confirm } from '../ui/dialog.tsx';
 import { FieldError } from '../ui/errors.ts';
 import { Confirmation, Form } from '../ui/form.tsx';
-import type { ConfigEntry } from './settings.ts';
 
 const VALIDATION = 'polylog.schema.validation';
 const REJECTS_TOPIC = 'polylog.schema.rejects.topic';

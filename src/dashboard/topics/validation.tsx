@@ -1,32 +1,12 @@
+import type { Page } from '../../admin/http/paging.ts';
+import type { TopicValidation } from '../../admin/topics/validation-routes.ts';
+import type { ConfigEntry } from '../../admin/topics/views.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatCount, formatTime } from '../format/numbers.ts';
 import { link, withQuery } from '../state/route.ts';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Loaded } from '../ui/states.tsx';
-import type { ConfigEntry } from './settings.ts';
 import { ValidationSwitch } from './validation-switch.tsx';
-
-export interface ValidationStatus {
-  topic: string;
-  subject: string;
-  strategy?: string;
-  bindings?: { mqtt: string; subject: string; message?: string }[];
-  checksUnbound?: true;
-  rejectsTopic: string | null;
-  valid: number;
-  invalid: number;
-  unavailable: number;
-  kept: number;
-  notKept: number;
-  lastFailure: {
-    atMs: number;
-    protocol: string;
-    user: string;
-    clientId: string | null;
-    message: string;
-  } | null;
-  lastNotKept: { atMs: number; reason: string } | null;
-}
 
 export function Validation({
   topic,
@@ -37,7 +17,7 @@ export function Validation({
   config: readonly ConfigEntry[];
   isEditable: boolean;
 }) {
-  const resource = useApi<{ items: ValidationStatus[] }>(withQuery('validation', { topic }));
+  const resource = useApi<Page<TopicValidation>>(withQuery('validation', { topic }));
   const status = resource.data?.items[0];
   const hasBindings = status?.bindings !== undefined;
   return (
@@ -55,7 +35,7 @@ export function Validation({
   );
 }
 
-function Status(status: ValidationStatus) {
+function Status(status: TopicValidation) {
   const { topic, subject, strategy, bindings, checksUnbound, rejectsTopic, lastFailure, lastNotKept } =
     status;
   return (

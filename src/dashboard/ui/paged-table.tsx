@@ -1,7 +1,7 @@
 // Tables over the API's paginated lists. Only one page is held at a time.
 import { useState } from 'preact/hooks';
+import type { Page } from '../../admin/http/paging.ts';
 import { useApi, useDebounced } from '../api/hooks.ts';
-import type { Page } from '../api/types.ts';
 import { linkWith, navigate, useParams, withQuery } from '../state/route.ts';
 import { Button } from './controls.tsx';
 import { Empty, Loaded } from './states.tsx';

@@ -1,6 +1,7 @@
 import { useId } from 'preact/hooks';
+import type { Page } from '../../admin/http/paging.ts';
+import type { TopicItem } from '../../admin/topics/views.ts';
 import { useApi, useDebounced } from '../api/hooks.ts';
-import type { Page, Topic } from '../api/types.ts';
 import { withQuery } from '../state/route.ts';
 import { Input } from './controls.tsx';
 
@@ -8,7 +9,7 @@ import { Input } from './controls.tsx';
 export function TopicInput(props: { value: string; onChange(value: string): void }) {
   const id = useId();
   const url = withQuery('topics', { search: useDebounced(props.value), limit: 20, internal: false });
-  const { data } = useApi<Page<Topic>>(url, 0);
+  const { data } = useApi<Page<TopicItem>>(url, 0);
   return (
     <>
       <Input label="Topic" list={id} required {...props} />
