@@ -44,10 +44,29 @@ it.each(['/api/v1/commands', '/api/v1/users', '/missing', '/%zz'])(
   async (path) => {
     const { headers, ...rest } = await call(`OPTIONS ${path}`, { ...FROM_APP, ...PREFLIGHT });
     expect(rest).toEqual({ status: 204, origin: APP });
-    expect(headers.get('access-control-allow-headers')).toBe('authorization, content-type, last-event-id');
+    expect(headers.get('access-control-allow-headers')).toBe('authorization, content-type, last-event-id, traceparent, tracestate, baggage');
     expect(headers.has('access-control-allow-credentials')).toBe(false);
   },
 );
+
+it('admits tracing headers from a listed origin, but no forwarding headers', async () => {
+  const tracing = {
+    traceparent: '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01',
+    tracestate: 'vendor=1',
+    baggage: 'tenant=7',
+  };
+  const requested = [...Object.keys(tracing), 'x-forwarded-for', 'x-forwarded-host', 'x-csrf-token'];
+  const preflight = await call('OPTIONS /api/v1/topics', {
+    ...FROM_APP,
+    ...PREFLIGHT,
+    'access-control-request-headers': requested.join(','),
+  });
+  const allowed = preflight.headers.get('access-control-allow-headers').split(', ');
+  expect(requested.filter((name) => allowed.includes(name))).toEqual(Object.keys(tracing));
+  const traced = { ...FROM_APP, ...tracing };
+  expect(await call('GET /api/v1/topics', { ...traced, ...bearer })).toMatchObject({ status: 200, origin: APP });
+  expect(await call('GET /api/v1/topics', traced)).toMatchObject({ status: 401, origin: APP });
+});
 
 it("admits even an administrator's token only to routes that need no role", async () => {
   const { paths } = (await hub.call({ path: '/api/v1/openapi.json', headers: bearer })).body;
