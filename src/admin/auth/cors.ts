@@ -8,7 +8,8 @@ import { isRead, isSameOrigin } from './browser.ts';
 const PREFLIGHT_HEADERS = {
   'access-control-allow-methods': '*',
   // Never X-Forwarded-Host or X-Forwarded-For, with which a page could pose as the dashboard or as another address.
-  'access-control-allow-headers': 'authorization, content-type, last-event-id, traceparent, tracestate, baggage',
+  'access-control-allow-headers':
+    'authorization, content-type, last-event-id, traceparent, tracestate, baggage',
   'access-control-max-age': '7200',
 };
 

@@ -4,7 +4,7 @@ import { isReceiptId, RECEIPT_ID_FORM } from '../../../protocols/mapping/receipt
 import { EXPIRY_SECONDS_MAX } from '../../../protocols/records/expiry-header.ts';
 import { textEncoding } from '../http/byte-text.ts';
 import { count, integerQuery, milliseconds } from '../http/schemas.ts';
-import { OUTCOMES, STATES } from './tally.ts';
+import { outcomeSchema, STATES } from './tally.ts';
 
 const WAIT_MS_MAX = 300_000;
 const MISSING_MAX = 100_000;
@@ -70,16 +70,6 @@ export const commandQuery = z.strictObject({
   waitMs: integerQuery(0, WAIT_MS_MAX, WAIT.description),
   missingMax: integerQuery(0, MISSING_MAX, MISSING.description),
 });
-
-const outcomeSchema = z
-  .strictObject({
-    clientId: z.string(),
-    outcome: z.enum(OUTCOMES),
-    reason: z.string().nullable().meta({ description: 'Why the command was dropped or refused.' }),
-    alreadySent: z.boolean().meta({ description: 'Whether the device may have a dropped command.' }),
-    timeMs: milliseconds.nullable(),
-  })
-  .meta({ id: 'CommandOutcome', description: "A device's receipt, or `waiting` if it has none." });
 
 export const statusSchema = z
   .strictObject({

@@ -1,17 +1,22 @@
 // The outcome of one command for each of its recipients.
+import * as z from 'zod';
+import { milliseconds } from '../http/schemas.ts';
 import type { StoredCommand } from './stored-command.ts';
 
 export const OUTCOMES = ['acknowledged', 'sent', 'refused', 'dropped', 'waiting'] as const;
 export const STATES = ['delivered', 'sent', 'dropped', 'waiting'] as const;
 export type Outcome = (typeof OUTCOMES)[number];
 
-export interface DeviceOutcome {
-  readonly clientId: string;
-  readonly outcome: Outcome;
-  readonly reason: string | null;
-  readonly alreadySent: boolean;
-  readonly timeMs: number | null;
-}
+export const outcomeSchema = z
+  .strictObject({
+    clientId: z.string(),
+    outcome: z.enum(OUTCOMES),
+    reason: z.string().nullable().meta({ description: 'Why the command was dropped or refused.' }),
+    alreadySent: z.boolean().meta({ description: 'Whether the device may have a dropped command.' }),
+    timeMs: milliseconds.nullable(),
+  })
+  .meta({ id: 'CommandOutcome', description: "A device's receipt, or `waiting` if it has none." });
+export type DeviceOutcome = Readonly<z.output<typeof outcomeSchema>>;
 
 /** A record of the receipts topic. */
 export interface Receipt extends Pick<StoredCommand, 'mqttTopic' | 'topic' | 'partition' | 'offset'> {

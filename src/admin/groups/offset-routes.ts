@@ -100,8 +100,6 @@ export type GroupOffsets = z.output<typeof groupOffsetsSchema>;
 export type GroupReset = z.output<typeof resetSchema>;
 export type OffsetChange = GroupReset['partitions'][number];
 
-type ResetItem = GroupReset['partitions'][number];
-
 export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void {
   const { hub } = target;
 
@@ -263,7 +261,7 @@ async function resetItem(
   partition: Partition,
   target: ResetTarget,
   before: number | undefined,
-): Promise<ResetItem> {
+): Promise<OffsetChange> {
   try {
     const after = await targetOffset(partition, target, before);
     const { topic, partition: number } = partition;

@@ -1,6 +1,7 @@
 // The admin API's error codes and their HTTP statuses. Codes are stable; messages may change.
 import type { FastifyError } from 'fastify';
 import { hasZodFastifySchemaValidationErrors } from 'fastify-type-provider-zod';
+import * as z from 'zod';
 import { describeIssue } from './validation-messages.ts';
 
 export const ERROR_STATUS = {
@@ -69,9 +70,31 @@ export class AdminError extends Error {
   }
 }
 
-export interface ErrorBody {
-  readonly error: { code: ErrorCode; message: string; field?: string; hint?: string };
-}
+const codes = Object.keys(ERROR_STATUS) as [ErrorCode, ...ErrorCode[]];
+
+export const errorSchema = z
+  .strictObject({
+    error: z.strictObject({
+      code: z.enum(codes),
+      message: z.string(),
+      field: z.string().optional().meta({ description: 'The invalid parameter.' }),
+      hint: z.string().optional().meta({ description: 'A suggested fix.' }),
+    }),
+    error_code: z
+      .int()
+      .optional()
+      .meta({ description: 'If no route matches: the code for schema registry clients.' }),
+    message: z
+      .string()
+      .optional()
+      .meta({ description: 'If no route matches: the message, for the same clients.' }),
+  })
+  .meta({
+    id: 'Error',
+    description: 'An error. `code` is stable; `message` may change.',
+    examples: [{ error: { code: 'not_found', message: 'topic "telemetry" does not exist', field: 'topic' } }],
+  });
+export type ErrorBody = z.output<typeof errorSchema>;
 
 export function errorBody({ code, message, field, hint, partial }: AdminError): ErrorBody {
   return {

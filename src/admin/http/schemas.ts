@@ -1,6 +1,6 @@
 // Schemas shared by several routes. They validate requests and responses and generate the OpenAPI document.
 import * as z from 'zod';
-import { ERROR_STATUS, type ErrorCode } from './errors.ts';
+import { errorSchema } from './errors.ts';
 
 /** Offsets and byte counts: JavaScript's safe integers, up to 2^53 − 1. */
 export const count = z.int().min(0);
@@ -22,31 +22,6 @@ export const batchSchema = z
     leaderEpoch: z.int(),
   })
   .meta({ id: 'Batch', description: 'A stored record batch.' });
-
-const codes = Object.keys(ERROR_STATUS) as [ErrorCode, ...ErrorCode[]];
-
-const errorSchema = z
-  .strictObject({
-    error: z.strictObject({
-      code: z.enum(codes),
-      message: z.string(),
-      field: z.string().optional().meta({ description: 'The invalid parameter.' }),
-      hint: z.string().optional().meta({ description: 'A suggested fix.' }),
-    }),
-    error_code: z
-      .int()
-      .optional()
-      .meta({ description: 'If no route matches: the code for schema registry clients.' }),
-    message: z
-      .string()
-      .optional()
-      .meta({ description: 'If no route matches: the message, for the same clients.' }),
-  })
-  .meta({
-    id: 'Error',
-    description: 'An error. `code` is stable; `message` may change.',
-    examples: [{ error: { code: 'not_found', message: 'topic "telemetry" does not exist', field: 'topic' } }],
-  });
 
 /** A topic name. Names over the legal length pass this schema, so that the hub's error can state the naming rule. */
 export const topicParam = z.string().max(1024);

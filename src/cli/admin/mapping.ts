@@ -77,18 +77,15 @@ export function addMappingCommands(cli: CommandLine): void {
     );
 }
 
-function formatResolvedMapping(response: Readonly<Record<string, unknown>>, columns?: number): string {
-  const { topics, ...scalarFields } = response;
-  const rows = Object.entries(scalarFields).map(([name, value]): Cell[] => [
-    name,
-    value === null ? null : String(value),
-  ]);
+function formatResolvedMapping(response: ResolvedMapping, columns?: number): string {
+  const rows = Object.entries(response)
+    .filter(([name]) => name !== 'topics')
+    .map(([name, value]): Cell[] => [name, value === null ? null : String(value)]);
   const text = table(['FIELD', 'VALUE'], rows, columns);
-  if (!Array.isArray(topics)) return text;
-  const matches = topics as { topic: string; rules: unknown[]; partitions: number[] }[];
+  if (response.asked !== 'filter') return text;
   return `${text}\n${table(
     ['TOPIC', 'RULES', 'PARTITIONS'],
-    matches.map(({ topic, rules, partitions }) => [
+    response.topics.map(({ topic, rules, partitions }) => [
       topic,
       rules.length === 0 ? null : rules.join(' '),
       partitions.length,

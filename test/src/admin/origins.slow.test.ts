@@ -44,7 +44,9 @@ it.each(['/api/v1/commands', '/api/v1/users', '/missing', '/%zz'])(
   async (path) => {
     const { headers, ...rest } = await call(`OPTIONS ${path}`, { ...FROM_APP, ...PREFLIGHT });
     expect(rest).toEqual({ status: 204, origin: APP });
-    expect(headers.get('access-control-allow-headers')).toBe('authorization, content-type, last-event-id, traceparent, tracestate, baggage');
+    expect(headers.get('access-control-allow-headers')).toBe(
+      'authorization, content-type, last-event-id, traceparent, tracestate, baggage',
+    );
     expect(headers.has('access-control-allow-credentials')).toBe(false);
   },
 );
@@ -64,7 +66,10 @@ it('admits tracing headers from a listed origin, but no forwarding headers', asy
   const allowed = preflight.headers.get('access-control-allow-headers').split(', ');
   expect(requested.filter((name) => allowed.includes(name))).toEqual(Object.keys(tracing));
   const traced = { ...FROM_APP, ...tracing };
-  expect(await call('GET /api/v1/topics', { ...traced, ...bearer })).toMatchObject({ status: 200, origin: APP });
+  expect(await call('GET /api/v1/topics', { ...traced, ...bearer })).toMatchObject({
+    status: 200,
+    origin: APP,
+  });
   expect(await call('GET /api/v1/topics', traced)).toMatchObject({ status: 401, origin: APP });
 });
 
