@@ -176,7 +176,7 @@ async function printMessages(
 ): Promise<void> {
   const path = `${PATH}/${encodeURIComponent(id)}`;
   const device = await admin.request<DeviceDetail>('GET', path);
-  const { deliveries = [], deliveriesPartial = true } = await admin.request<DeviceMessages>(
+  const { deliveries, deliveriesPartial } = await admin.request<DeviceMessages>(
     'GET',
     `${path}/messages?direction=to-device`,
   );

@@ -50,15 +50,16 @@ function AddForm({ onClose }: { onClose(): void }) {
   async function add() {
     if (leftovers !== undefined && choice === '')
       throw new FieldError('leftovers', 'Choose which device gets this name.');
-    const { results } = await send<DeviceResults>('POST', 'device-logins:add', {
+    const response = await send<DeviceResults>('POST', 'device-logins:add', {
       devices: [{ name: name.trim() }],
       ...(choice !== '' && { leftovers: choice }),
     });
-    const { outcome } = results[0]!;
-    if (outcome === 'has-leftovers') return setLeftovers(results[0]!.leftovers);
+    const result = response.results[0]!;
+    const { outcome } = result;
+    if (outcome === 'has-leftovers') return setLeftovers(result.leftovers);
     if (outcome !== 'changed')
       throw new FieldError('name', REFUSALS[outcome] ?? `The device was not added: ${outcome}.`);
-    setAdded(results[0]);
+    setAdded(result);
   }
   if (added === undefined)
     return (

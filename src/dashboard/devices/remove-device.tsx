@@ -21,10 +21,10 @@ function RemoveForm({ device, onClose }: { device: DeviceItem; onClose(): void }
   async function remove() {
     if (typed.trim() !== name)
       throw new FieldError('name', 'This is not the name of the device. Nothing was removed.');
-    const { results } = await send<DeviceResults>('POST', 'device-logins:remove', {
+    const response = await send<DeviceResults>('POST', 'device-logins:remove', {
       devices: [{ name }],
     });
-    const { outcome } = results[0]!;
+    const { outcome } = response.results[0]!;
     if (outcome !== 'changed' && outcome !== 'unchanged')
       throw new Error(`The device was not removed: ${outcome}.`);
     onClose();

@@ -62,8 +62,7 @@ export function KafkaEditor({
       deletion: isTombstone
         ? `In a compacted topic, a tombstone deletes every record with the key "${key}".`
         : undefined,
-      onStored: ({ records }) =>
-        onStored({ topic, partition: records[0]!.partition, offset: records[0]!.offset! }),
+      onStored: ({ records }) => onStored({ topic, ...records[0] } as Position),
     });
   }
   return (
