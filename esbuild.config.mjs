@@ -1,5 +1,6 @@
-// Bundles the compiled command (dist/src/main.js) into dist/command/main.cjs, because loading hundreds of modules
-// would dominate start-up time. The library entry points (`polylog`, `polylog/aedes`) are not bundled.
+// Bundles the compiled command (dist/src/main.js) into dist/command/command.cjs, because loading hundreds of modules
+// would dominate start-up time. src/launcher.cjs becomes main.cjs, which loads it.
+// The library entry points (`polylog`, `polylog/aedes`) are not bundled.
 // Also bundles each worker thread's entry file next to the command, and the dashboard into dist/dashboard/.
 import fs from 'node:fs';
 import path from 'node:path';
@@ -71,7 +72,7 @@ async function toCommonJs(file) {
       /^import (\{[^}]*\}) from ("\.[^"]*");$/gm,
       (_, names, from) => `const ${names.replaceAll(' as ', ': ')} = require(${from});`,
     )
-    .replace(/^(#!.*\n)?/, '$1"use strict";')
+    .replace(/^/, '"use strict";')
     .replace(
       /\nexport (\{[^}]*\});(?=\n\/\/# sourceMappingURL)/,
       (_, names) => `\nmodule.exports = ${names.replace(/(\S+) as ([^\s,]+)/g, '$2: $1')};`,
@@ -96,7 +97,7 @@ const workers = ['src', 'protocols', 'storage'].flatMap((folder) =>
 
 const command = await build({
   absWorkingDir: import.meta.dirname,
-  entryPoints: ['dist/src/main.js', ...workers],
+  entryPoints: [{ in: 'dist/src/main.js', out: 'command' }, ...workers],
   outdir: 'dist/command',
   entryNames: '[name]',
   outExtension: { '.js': '.cjs' },
@@ -117,6 +118,17 @@ const command = await build({
   minifyWhitespace: true,
   minifySyntax: true,
   lineLimit: 160,
+  logLevel: 'warning',
+});
+
+const launcher = await build({
+  absWorkingDir: import.meta.dirname,
+  entryPoints: ['src/launcher.cjs'],
+  outfile: 'dist/command/main.cjs',
+  write: false,
+  bundle: true,
+  platform: 'node',
+  external: ['./command.cjs'],
   logLevel: 'warning',
 });
 
@@ -153,9 +165,8 @@ const dashboard = await build({
   logLevel: 'warning',
 });
 
-for (const output of command.outputFiles)
-  writeIfChanged(output, output.path.endsWith('.map') ? 0o644 : 0o755);
-for (const output of dashboard.outputFiles) writeIfChanged(output, 0o644);
+for (const output of [...command.outputFiles, ...dashboard.outputFiles]) writeIfChanged(output, 0o644);
+for (const output of launcher.outputFiles) writeIfChanged(output, 0o755);
 
 function writeIfChanged({ path: file, contents }, mode) {
   if (fs.existsSync(file) && fs.readFileSync(file).equals(contents)) return;

@@ -1,5 +1,6 @@
 // npm's `prepare` script: builds dist/ for `npm pack`, for an install from a git URL, and after `npm ci`.
 // Do not set `ignore-scripts` in .npmrc: npm would skip this script and pack a package without code.
+import './src/check-node.cjs';
 import { execSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 

@@ -6,7 +6,7 @@ import { LongestFirst } from './test/longest-first.ts';
 import { TIERS } from './test/tiers.ts';
 
 const shared = {
-  setupFiles: ['test/property-seed.ts', 'test/buffer-transfer.ts', 'test/counted-work.ts'],
+  setupFiles: ['test/property-seed.ts', 'test/counted-work.ts'],
   testTimeout: 20_000,
   hookTimeout: 30_000,
   // The default of one second would make every wait a timed test.

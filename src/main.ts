@@ -1,4 +1,3 @@
-#!/usr/bin/env node
 // The CLI entry point: connects the commands to the process's arguments, streams and exit code.
 import './cli/server/early-signals.ts';
 import { fdatasyncSync, fstatSync } from 'node:fs';

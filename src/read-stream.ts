@@ -1,4 +1,4 @@
-// Collects a stream in memory. get-stream 9 throws on Node 24 if the first chunk is empty.
+// Collects a stream in memory.
 
 /** Returns undefined, and stops reading, if the stream has more than `bytesMax` bytes. An absent stream is empty. */
 export async function readStream(

@@ -12,6 +12,8 @@ import {
 } from './socket-source.ts';
 import { HANDSHAKES_PER_TURN } from './tls-handshaker.ts';
 
+export const HAS_REUSE_PORT = process.platform === 'linux';
+
 /** No more than can be served, so that the rest of a fleet waits in the kernel, where no timeout runs. */
 export const ACCEPTS_PER_TURN = HANDSHAKES_PER_TURN;
 
@@ -23,9 +25,8 @@ export const ACCEPTS_PER_TURN = HANDSHAKES_PER_TURN;
 export const FLEET_SOCKETS: SocketSource<Socket> = {
   ...LOCAL_SOCKETS,
   bind(options, handler) {
-    if (options.keepsOrder && process.platform === 'linux')
-      return bindSharedQueue(ACCEPTS_PER_TURN, options, handler);
-    if (!hasReusePort()) return LOCAL_SOCKETS.bind(options, handler);
+    if (!HAS_REUSE_PORT) return LOCAL_SOCKETS.bind(options, handler);
+    if (options.keepsOrder) return bindSharedQueue(ACCEPTS_PER_TURN, options, handler);
     const binds = Array.from({ length: ACCEPTS_PER_TURN }, () => LOCAL_SOCKETS.bind);
     return bindShared(binds, options, handler);
   },
@@ -33,15 +34,7 @@ export const FLEET_SOCKETS: SocketSource<Socket> = {
 
 type Bind<S> = (options: BindOptions, handler: AcceptHandler<S>) => Promise<BoundPort>;
 
-/** Node has the option since 22.12 and 23.1, and older versions ignore it. macOS and Windows do not support it. */
-export function hasReusePort(): boolean {
-  const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
-  return (
-    process.platform === 'linux' && (major > 23 || (major === 23 ? minor >= 1 : major === 22 && minor >= 12))
-  );
-}
-
-/** Binds the port once with each function. If one fails, none stays bound. Requires {@link hasReusePort}. */
+/** Binds the port once with each function. If one fails, none stays bound. Requires {@link HAS_REUSE_PORT}. */
 export async function bindShared<S extends ClientSocket>(
   [bindFirst, ...bindOthers]: readonly Bind<S>[],
   options: BindOptions,

@@ -11,10 +11,7 @@ const PROBE_INTERVAL_SECONDS_MIN = 15;
 /** Linux's limit for TCP_KEEPCNT. */
 const PROBE_COUNT_MAX = 127;
 
-/** True from Node 24.19 and 26.4. */
-export const HAS_PROBE_INTERVAL = Socket.prototype.setKeepAlive.length > 2;
-
-/** The arguments of `setKeepAlive`. The last two need {@link HAS_PROBE_INTERVAL}. */
+/** The arguments of `setKeepAlive`. */
 export type TcpKeepalive = readonly [
   isEnabled: boolean,
   idleMs?: number,
@@ -53,6 +50,6 @@ export function setTcpKeepalive(
   keepalive: TcpKeepalive,
 ): void {
   const socket = stream instanceof TLSSocket ? tcpOf(stream) : stream;
-  if (socket instanceof Socket) Reflect.apply(socket.setKeepAlive, socket, keepalive);
+  if (socket instanceof Socket) socket.setKeepAlive(...keepalive);
   else stream.setTcpKeepalive?.(keepalive);
 }

@@ -3,10 +3,10 @@
 
 import { lookup } from 'node:dns/promises';
 import type { Socket } from 'node:net';
+import { availableParallelism } from 'node:os';
 import { Listener } from '../../protocols/net/listener.ts';
 import type { Logger } from '../../protocols/port/index.ts';
 import type { ListenerConfig } from '../config/broker-config.ts';
-import { availableCores } from '../config/io-threads.ts';
 import { SYSTEM_CLOCK } from '../hub/clock.ts';
 import { type AdminServer, listenError } from '../lifecycle/listeners.ts';
 import { SeriesEngine } from '../series/engine.ts';
@@ -42,7 +42,7 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   const openListeners: OpenListener[] = [];
   const { target, version, operations } = options;
   const counters = new HttpCounters(target.hub);
-  const series = new SeriesEngine(target.hub, availableCores(), target.config.history.cacheBytesMax);
+  const series = new SeriesEngine(target.hub, availableParallelism(), target.config.history.cacheBytesMax);
   const history = new History(target, counters);
   const metrics = new LazyMetrics({ target, version, operations, counters, history, series });
   const peers = target.hub.cluster.multiNode?.peers;

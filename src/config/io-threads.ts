@@ -1,5 +1,4 @@
 // The `server.io_threads` setting.
-import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import * as z from 'zod';
 import { MIB } from './value-kinds.ts';
@@ -24,19 +23,9 @@ export const ioThreadsSchema = z
   });
 
 /** On two cores, a thread competes with the main thread, the thread pool and the garbage collector. */
-export function automaticIoThreads(memoryBytes: number, cores = availableCores()): number {
+export function automaticIoThreads(memoryBytes: number, cores = availableParallelism()): number {
   if (cores <= 2) return 0;
   return Math.floor(
     Math.min(AUTO_THREADS_MAX, Math.max(1, cores / 2), memoryBytes / MEMORY_BYTES_PER_THREAD),
   );
-}
-
-/** Node 20 ignores a container's CPU quota, which cgroup v2 gives as "QUOTA PERIOD" or "max PERIOD". */
-export function availableCores(hostCores = availableParallelism()): number {
-  try {
-    const [quota, period] = readFileSync('/sys/fs/cgroup/cpu.max', 'utf8').split(' ');
-    return Math.min(hostCores, Number(quota) / Number(period) || Number.POSITIVE_INFINITY);
-  } catch {
-    return hostCores;
-  }
 }

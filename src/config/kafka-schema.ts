@@ -1,6 +1,7 @@
 // The `[kafka]` section: its schema and resolved form.
+
+import { availableParallelism } from 'node:os';
 import * as z from 'zod';
-import { availableCores } from './io-threads.ts';
 import type { AvailableMemory } from './memory.ts';
 import { DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
 
@@ -12,7 +13,10 @@ export function kafkaDefaults({ totalBytes }: AvailableMemory) {
 }
 
 /** Two fetch threads encode as fast as the main thread can send. A small memory limit cannot spare one. */
-export function automaticFetchThreads({ totalBytes }: AvailableMemory, cores = availableCores()): number {
+export function automaticFetchThreads(
+  { totalBytes }: AvailableMemory,
+  cores = availableParallelism(),
+): number {
   return totalBytes < 512 * MIB ? 0 : Math.max(0, Math.min(2, Math.floor(cores) - 1));
 }
 

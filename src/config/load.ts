@@ -8,7 +8,6 @@ import { accessWarnings } from './access.ts';
 import type { BrokerConfig } from './broker-config.ts';
 import { DATA_DIR_PATH, expandDataDirectory, expandHome } from './data-directory.ts';
 import { type Environment, interpolate } from './interpolation.ts';
-import { keepaliveWarnings } from './keepalive-warnings.ts';
 import { mappingWarnings } from './mappings.ts';
 import { overrideFromEnvironment, overrideFromFlags } from './overrides.ts';
 import { type LogConfig, resolveBroker } from './resolve.ts';
@@ -130,11 +129,7 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   }
   if (!parsed.success || issues.length > 0)
     return { issues: sortIssues(firstIssuePerKey(issues)).map(redactSecret).map(hintAtNoBreakSpace) };
-  const doubtful = [
-    ...accessWarnings(parsed.data.access),
-    ...mappingWarnings(parsed.data.mapping),
-    ...keepaliveWarnings(parsed.data.listener),
-  ];
+  const doubtful = [...accessWarnings(parsed.data.access), ...mappingWarnings(parsed.data.mapping)];
   for (const { path: keyPath, ...warning } of doubtful) {
     warnings.push({ source: sourceOf(tree, keyPath), key: dottedKey(tree.values, keyPath), ...warning });
   }

@@ -1,5 +1,4 @@
 // The connections to the Kafka cluster that is being imported, with its leaders and retries.
-import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ConnectionOptions } from 'node:tls';
 import { type ClientApi, ClientConnection, type SaslLogin } from '../../protocols/kafka/client/connection.ts';
@@ -42,8 +41,6 @@ export class KafkaSource {
 
   constructor(options: SourceOptions) {
     this.#options = options;
-    // Each request that waits for a retry adds a listener, and Node 20 warns of more than 10.
-    setMaxListeners(0, this.signal);
   }
 
   /** Aborted by {@link close}. */

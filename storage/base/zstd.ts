@@ -1,47 +1,69 @@
-// The zstd codec, loaded on first use: the native library where it has a build, and otherwise WebAssembly.
-import { createRequire } from 'node:module';
-import type { Encoder } from '@toondepauw/node-zstd';
+// The zstd codec. Each result has an allocation of its own size, unless it is small, so `freeBuffer` can free it.
+import { promisify } from 'node:util';
+import {
+  constants,
+  type ZstdOptions,
+  zstdCompress,
+  zstdCompressSync,
+  zstdDecompress,
+  zstdDecompressSync,
+} from 'node:zlib';
 import { runLongJob } from './thread-pool.ts';
-import { loadWasmZstd } from './zstd-wasm.ts';
 
-/** The asynchronous methods use libuv's thread pool, except in the WebAssembly build. */
-export interface Zstd {
-  encode(content: Buffer, level: number): Promise<Buffer>;
-  encodeSync(content: Buffer, level: number): Buffer;
-  /**
-   * Decodes consecutive frames.
-   * @param contentBytesMax an upper bound on the result, which only the WebAssembly build enforces
-   * @throws RangeError if memory runs out, and another Error if the frames are invalid
-   */
-  decode(frames: Buffer, contentBytesMax: number): Promise<Buffer>;
-  decodeSync(frames: Buffer, contentBytesMax: number): Buffer;
+type Options = ZstdOptions & { readonly chunkSize: number };
+
+const compressAsync = promisify(zstdCompress);
+const decompressAsync = promisify(zstdDecompress);
+/** The codes with which the decoder refuses its input. Any other error, such as a lack of memory, is not the input's fault. */
+const INVALID_INPUT = /^(ZSTD_error_(?!memory)|Z_BUF_ERROR|ERR_TRAILING_JUNK|ERR_BUFFER_TOO_LARGE)/;
+
+/** Compresses on libuv's thread pool. */
+export async function encodeZstd(content: Buffer, level: number): Promise<Buffer> {
+  const options = encoding(content, level);
+  return trim(await runLongJob(() => compressAsync(content, options)), options);
 }
 
-let zstd: Zstd | undefined;
-
-/** Synchronous, because a fetch thread cannot await. */
-export function loadZstd(): Zstd {
-  zstd ??= loadNativeZstd() ?? loadWasmZstd();
-  return zstd;
+export function encodeZstdSync(content: Buffer, level: number): Buffer {
+  const options = encoding(content, level);
+  return trim(zstdCompressSync(content, options), options);
 }
 
-function loadNativeZstd(): Zstd | undefined {
-  let library: typeof import('@toondepauw/node-zstd');
-  try {
-    library = createRequire(import.meta.url)('@toondepauw/node-zstd');
-  } catch {
-    return undefined;
-  }
-  const decoder = new library.Decoder();
-  const encoders: Encoder[] = [];
-  const encoderOf = (level: number): Encoder => {
-    encoders[level] ??= new library.Encoder(level);
-    return encoders[level];
-  };
+/** Decodes consecutive frames on libuv's thread pool. See {@link isInvalidZstd} for its errors. */
+export async function decodeZstd(frames: Buffer, contentBytesMax: number): Promise<Buffer> {
+  const options = decoding(contentBytesMax);
+  return trim(await runLongJob(() => decompressAsync(frames, options)), options);
+}
+
+export function decodeZstdSync(frames: Buffer, contentBytesMax: number): Buffer {
+  const options = decoding(contentBytesMax);
+  return trim(zstdDecompressSync(frames, options), options);
+}
+
+/** True if decoding failed because the frames are damaged, are followed by other bytes, or exceed their bound. */
+export function isInvalidZstd(error: unknown): boolean {
+  return INVALID_INPUT.test((error as NodeJS.ErrnoException).code ?? '');
+}
+
+function encoding({ length }: Buffer, level: number): Options {
   return {
-    encode: (content, level) => runLongJob(() => encoderOf(level).encode(content)),
-    encodeSync: (content, level) => encoderOf(level).encodeSync(content),
-    decode: (frames) => runLongJob(() => decoder.decode(frames)),
-    decodeSync: (frames) => decoder.decodeSync(frames),
+    // At least ZSTD_COMPRESSBOUND.
+    chunkSize: length + (length >>> 8) + constants.Z_MIN_CHUNK,
+    // A block of a compressed segment must have the frame header descriptor 0.
+    params: { [constants.ZSTD_c_compressionLevel]: level, [constants.ZSTD_c_contentSizeFlag]: 0 },
   };
+}
+
+function decoding(contentBytesMax: number): Options {
+  return {
+    // Node allocates another chunk as soon as one is full.
+    chunkSize: contentBytesMax + constants.Z_MIN_CHUNK,
+    maxOutputLength: Math.max(1, contentBytesMax),
+    rejectGarbageAfterEnd: true,
+  };
+}
+
+/** Frees the chunk of which `output` is a view, unless that is part of Node's pool. */
+function trim(output: Buffer, { chunkSize }: Options): Buffer {
+  const chunk = output.buffer as ArrayBuffer;
+  return chunk.byteLength === chunkSize ? Buffer.from(chunk.transfer(output.length)) : output;
 }

@@ -1,5 +1,5 @@
 // Chaskey-12 (Mouha et al., SAC 2014; ISO/IEC 29192-6), a 128-bit keyed hash that needs no 64-bit arithmetic and no
-// allocation. A 12- or 32-byte key takes about 110 ns, against 2,500 to 5,000 ns with node:crypto (Node 20).
+// allocation. A 12- or 32-byte key takes about 110 ns, against 2,500 to 5,000 ns with node:crypto.
 //
 // The secret prevents crafted collisions. The chance of a random collision among n keys is n² / 2^129, or 1.5e-21 for a
 // billion keys.

@@ -166,7 +166,7 @@ export class BlockTable {
   }
 }
 
-/** The decoder has no output limit, but a frame with one zstd block cannot expand beyond BLOCK_BYTES_MAX. */
+/** A frame with one zstd block cannot expand beyond BLOCK_BYTES_MAX. */
 function isSingleBlockFrame(frame: Buffer): boolean {
   // magic u32 | descriptor u8, here 0 | window u8 | block header u24: last 1 bit, type 2 bits, size 21 bits | data
   if (frame.length < 10 || frame.readUInt32LE(0) !== 0xfd2fb528 || frame[4] !== 0) return false;

@@ -1,5 +1,5 @@
 // Compresses and decompresses the blocks of a segment.
-import { loadZstd } from '../base/zstd.ts';
+import { decodeZstd, decodeZstdSync, encodeZstd, encodeZstdSync, isInvalidZstd } from '../base/zstd.ts';
 
 const LEVEL = 1;
 /** Up to these uncompressed sizes, a round trip to the thread pool would cost about as much as the work. */
@@ -7,24 +7,20 @@ const SYNC_ENCODE_BYTES_MAX = 4 * 1024;
 const SYNC_DECODE_BYTES_MAX = 128 * 1024;
 
 export async function compress(content: Buffer): Promise<Buffer> {
-  const zstd = loadZstd();
-  return content.length > SYNC_ENCODE_BYTES_MAX
-    ? zstd.encode(content, LEVEL)
-    : zstd.encodeSync(content, LEVEL);
+  return content.length > SYNC_ENCODE_BYTES_MAX ? encodeZstd(content, LEVEL) : encodeZstdSync(content, LEVEL);
 }
 
 /** Decodes consecutive frames. Returns undefined unless they are valid and hold `contentBytes` bytes. */
 export async function decompress(frames: Buffer, contentBytes: number): Promise<Buffer | undefined> {
   if (contentBytes <= SYNC_DECODE_BYTES_MAX) return decompressSync(frames, contentBytes);
-  const content = await loadZstd().decode(frames, contentBytes).catch(ignoreInvalidFrames);
+  const content = await decodeZstd(frames, contentBytes).catch(ignoreInvalidFrames);
   return content?.length === contentBytes ? content : undefined;
 }
 
 /** As {@link decompress}, on the calling thread. */
 export function decompressSync(frames: Buffer, contentBytes: number): Buffer | undefined {
-  const zstd = loadZstd();
   try {
-    const content = zstd.decodeSync(frames, contentBytes);
+    const content = decodeZstdSync(frames, contentBytes);
     return content.length === contentBytes ? content : undefined;
   } catch (error) {
     return ignoreInvalidFrames(error);
@@ -33,6 +29,6 @@ export function decompressSync(frames: Buffer, contentBytes: number): Buffer | u
 
 /** A lack of memory must not be mistaken for a damaged block. */
 function ignoreInvalidFrames(error: unknown): undefined {
-  if (error instanceof RangeError) throw error;
+  if (!isInvalidZstd(error)) throw error;
   return undefined;
 }

@@ -1,11 +1,7 @@
 // Opens a log store with the system clock for the storage benchmarks.
 import { join } from 'node:path';
-import { enableBufferTransfer } from '../../src/cli/server/buffer-transfer.ts';
 import { type LogStore, openLogStore } from '../../storage/index.ts';
 import { THROTTLE_PAUSE_MAX_MS } from '../../storage/limits.ts';
-
-// As in `polylog start`.
-enableBufferTransfer();
 
 export const clock = {
   now: () => Date.now(),

@@ -1,4 +1,4 @@
-// Removes a directory under a running hub. Node 24's rmSync silently leaves it behind if the hub renames one of its files meanwhile.
+// Removes a directory under a running hub. rmSync can leave it behind if the hub renames one of its files meanwhile.
 import { renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { temporaryDirectory } from './hub-process.ts';

@@ -119,7 +119,8 @@ async function pack(clone: string): Promise<string> {
 
 function checkPackedFiles(paths: readonly string[]): void {
   const needed = [
-    ...['dist/command/main.cjs', 'dist/command/fetch.worker.cjs', 'dist/command/io.worker.cjs'],
+    ...['dist/command/main.cjs', 'dist/command/command.cjs'],
+    ...['dist/command/fetch.worker.cjs', 'dist/command/io.worker.cjs'],
     ...['dist/src/polylog.js', 'dist/src/polylog.d.ts', 'dist/src/aedes/aedes-store.d.ts'],
     ...['dist/src/fetch.worker.js', 'dist/protocols/net/threads/io.worker.js'],
     ...['dist/command/schema.worker.cjs', 'dist/command/relay.worker.cjs'],

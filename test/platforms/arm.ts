@@ -1,4 +1,4 @@
-// `npm run test:arm` installs the packed hub for arm64 and armv7, and runs it under QEMU on Debian for x86-64. A data
+// `npm run test:arm` installs the packed hub for arm64, and runs it under QEMU on Debian for x86-64. A data
 // directory and a backup go from this machine to the emulated one, and the directory comes back.
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -25,11 +25,8 @@ const PLATFORMS = [
     qemu: 'qemu-aarch64-static',
     root: '/usr/aarch64-linux-gnu',
   },
-  // npm has no later Node for armv7.
-  { name: 'armv7l', node: '20.11.0', cpu: 'arm', qemu: 'qemu-arm-static', root: '/usr/arm-linux-gnueabihf' },
 ];
-const DEBIAN_PACKAGES =
-  'kcat qemu-user-static libstdc++6-arm64-cross libstdc++6-armhf-cross libatomic1-armhf-cross';
+const DEBIAN_PACKAGES = 'kcat qemu-user-static libstdc++6-arm64-cross libatomic1-arm64-cross';
 const CODECS = ['none', 'gzip', 'snappy', 'lz4', 'zstd'];
 const READINGS_PER_CODEC = 1_000;
 const STEP_MS = 300_000;

@@ -84,7 +84,7 @@ describe.each([0, 1])('a WebSocket stream with %i I/O threads', (threadCount) =>
     expect([message.length, stream.partialBytes]).toEqual([MIB, 0]);
   });
 
-  // Node 26 passes another stream than the socket for such a request. Earlier versions ignore the header.
+  // Node passes another stream than the socket for such a request.
   it.each(['Content-Length: 100', 'Transfer-Encoding: chunked'])(
     'answers an upgrade request with "%s", and survives a reset behind it',
     async (header) => {

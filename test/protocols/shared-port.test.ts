@@ -7,7 +7,7 @@ import {
   ACCEPTS_PER_TURN,
   bindShared,
   FLEET_SOCKETS,
-  hasReusePort,
+  HAS_REUSE_PORT,
 } from '../../protocols/net/shared-port.ts';
 import { BACKLOG_MS } from '../../protocols/net/shared-queue.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
@@ -39,7 +39,7 @@ it('accepts several waiting connections per turn where the port can be shared', 
     await nextTurn();
     mostPerTurn = Math.max(mostPerTurn, accepted.count - before);
   }
-  expect(mostPerTurn).toBeGreaterThanOrEqual(hasReusePort() ? ACCEPTS_PER_TURN / 2 : 1);
+  expect(mostPerTurn).toBeGreaterThanOrEqual(HAS_REUSE_PORT ? ACCEPTS_PER_TURN / 2 : 1);
 });
 
 it('does not share its port with another listener, and closes all of its sockets', async () => {

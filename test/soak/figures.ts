@@ -1,7 +1,7 @@
 // Measures a site. Each figure is broken down into parts, such as directories or key prefixes.
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { basename, join, relative } from 'node:path';
-import { loadZstd } from '../../storage/base/zstd.ts';
+import { decodeZstdSync } from '../../storage/base/zstd.ts';
 import { LEADER_EPOCHS_FILE, parseSegmentFileName } from '../../storage/files/file-names.ts';
 import {
   BATCH_FRAME_BYTES,
@@ -71,7 +71,7 @@ function epochBytesOf(path: string, size: number): number {
   if (parseSegmentFileName(basename(path)) === undefined) return 0;
   const stored = unlessVanished(() => readFileSync(path)) ?? Buffer.alloc(0);
   const header = decodeHeader(stored.subarray(SKIPPABLE_PREFIX_BYTES).subarray(0, HEADER_BYTES), path);
-  const view = viewOf(header ? loadZstd().decodeSync(stored, header.byteSize) : stored);
+  const view = viewOf(header ? decodeZstdSync(stored, header.byteSize) : stored);
   const emptiedEpochs = new Set<number>();
   const isBatch = (at: number) =>
     at + BATCH_FRAME_BYTES <= view.byteLength && batchByteLengthAt(view, at) >= BATCH_FRAME_BYTES;

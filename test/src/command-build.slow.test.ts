@@ -17,11 +17,12 @@ import { temporaryDirectory } from '../helpers/hub-process.ts';
 const repository = path.join(import.meta.dirname, '..', '..');
 const directory = temporaryDirectory();
 const root = directory.path;
-const command = path.join(root, 'dist', 'command', 'main.cjs');
+const command = path.join(root, 'dist', 'command', 'command.cjs');
+const executable = path.join(root, 'dist', 'command', 'main.cjs');
 
 async function build(output: string): Promise<void> {
   const modules = {
-    'main.js': `#!/usr/bin/env node\nimport('./lazy.js').then(({ print }) => print());`,
+    'main.js': `import('./lazy.js').then(({ print }) => print());`,
     'lazy.js': `import { OUTPUT as text } from './index.js';\nexport function print() { process.stdout.write(text); }`,
     'index.js': `export { TEXT as OUTPUT } from './text.js';`,
     'text.js': `export const TEXT = '${output}';`,
@@ -36,6 +37,8 @@ beforeAll(async () => {
   symlinkSync(path.join(repository, 'node_modules'), path.join(root, 'node_modules'));
   mkdirSync(path.join(root, 'dist', 'src'), { recursive: true });
   mkdirSync(path.join(root, 'src', 'dashboard', 'styles'), { recursive: true });
+  for (const file of ['src/launcher.cjs', 'src/check-node.cjs'])
+    copyFileSync(path.join(repository, file), path.join(root, file));
   for (const folder of ['protocols', 'storage']) mkdirSync(path.join(root, folder));
   for (const file of ['main.tsx', 'styles/app.css', 'index.html', 'icon.svg'])
     writeFileSync(path.join(root, 'src', 'dashboard', file), '');
@@ -43,9 +46,9 @@ beforeAll(async () => {
 });
 afterAll(() => directory.remove());
 
-it('produces one executable file, its source map and nothing specific to the Node version', async () => {
-  expect(readdirSync(path.dirname(command))).toEqual(['main.cjs', 'main.cjs.map']);
-  expect(`${await run(command, [])}`).toBe('first');
+it('produces the executable, one bundle and its source map', async () => {
+  expect(readdirSync(path.dirname(command))).toEqual(['command.cjs', 'command.cjs.map', 'main.cjs']);
+  expect(`${await run(executable, [])}`).toBe('first');
 });
 
 it('declares the constants of a lazily loaded module where it initializes them', () => {
@@ -61,7 +64,7 @@ it('replaces the command only when its content changes', async () => {
   await build('first');
   expect(statSync(command).ino).toBe(ino);
   await build('second');
-  expect(`${await run(command, [])}`).toBe('second');
+  expect(`${await run(executable, [])}`).toBe('second');
 });
 
 it('refuses a character that would double the size of the script in memory', async () => {
@@ -70,7 +73,7 @@ it('refuses a character that would double the size of the script in memory', asy
 });
 
 it('maps a position in the real command to its TypeScript file and line', () => {
-  const built = path.join(repository, 'dist', 'command', 'main.cjs');
+  const built = path.join(repository, 'dist', 'command', 'command.cjs');
   const source = path.join(repository, 'src', 'main.ts');
   const locate = (file) => {
     const lines = readFileSync(file, 'utf8')

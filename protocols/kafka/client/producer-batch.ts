@@ -3,7 +3,7 @@ import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import { crc32c } from '../../../storage/base/crc32c.ts';
 import { runLongJob } from '../../../storage/base/thread-pool.ts';
-import { loadZstd } from '../../../storage/base/zstd.ts';
+import { encodeZstd } from '../../../storage/base/zstd.ts';
 import { headerByteLength } from '../records/batch-encoder.ts';
 import { COMPRESSION } from '../records/compression.ts';
 import {
@@ -47,7 +47,7 @@ const COMPRESSORS: Readonly<Record<Compression, (section: Buffer) => Promise<Buf
   gzip: (section) => runLongJob(() => promisify(gzip)(section)),
   snappy: (section) => runLongJob(async () => (await import('snappy')).compress(section)),
   lz4: (section) => runLongJob(async () => (await import('lz4-napi')).compressFrame(section)),
-  zstd: async (section) => loadZstd().encode(section, ZSTD_LEVEL),
+  zstd: (section) => encodeZstd(section, ZSTD_LEVEL),
 };
 
 /** @param records at least one */

@@ -1,9 +1,6 @@
 // Copies bytes within one buffer. Short runs use a loop, because a call of `copyWithin` takes about 45 ns.
 
-/** Node 24 compiles a DataView's BigInt accesses to plain loads and stores. Node 20 allocates for each one. */
-const HAS_FAST_INT64 =
-  Number.parseInt(process.versions.v8, 10) >= 13 && ['x64', 'arm64'].includes(process.arch);
-const LOOP_BYTES_LIMIT = HAS_FAST_INT64 ? 160 : 64;
+const LOOP_BYTES_LIMIT = 160;
 
 /** Cached, because looking the method up on a Buffer costs a quarter as much as moving 100 bytes. */
 const { copyWithin } = Uint8Array.prototype;
@@ -17,12 +14,13 @@ export function moveBytes(
   byteLength: number,
 ): number {
   if (byteLength >= LOOP_BYTES_LIMIT) copyWithin.call(bytes, to, from, from + byteLength);
-  else if (HAS_FAST_INT64 && byteLength >= 8) moveInt64s(view, to, from, byteLength);
-  else moveInt32s(view, to, from, byteLength);
+  else if (byteLength >= 8) moveInt64s(view, to, from, byteLength);
+  else
+    for (let index = 0; index < byteLength; index++) view.setUint8(to + index, view.getUint8(from + index));
   return (to + byteLength) | 0;
 }
 
-/** Copies at least eight bytes. `| 0` spares V8 the overflow checks. */
+/** Copies at least eight bytes. V8 compiles the BigInt accesses to plain loads and stores, and `| 0` spares it the overflow checks. */
 export function moveInt64s(view: DataView, to: number, from: number, byteLength: number): void {
   const distance = (to - from) | 0;
   const last = (from + byteLength - 8) | 0;
@@ -38,11 +36,4 @@ export function moveInt64s(view: DataView, to: number, from: number, byteLength:
     view.setBigInt64((at + distance) | 0, view.getBigInt64(at, true), true);
   // The last word may overlap the previous one.
   view.setBigInt64((last + distance) | 0, view.getBigInt64(last, true), true);
-}
-
-function moveInt32s(view: DataView, to: number, from: number, byteLength: number): void {
-  let index = 0;
-  for (; index + 4 <= byteLength; index += 4)
-    view.setInt32(to + index, view.getInt32(from + index, true), true);
-  for (; index < byteLength; index++) view.setUint8(to + index, view.getUint8(from + index));
 }

@@ -6,9 +6,13 @@
 //
 // The content size is not trusted: each compressed block counts as the largest that its frame allows.
 
-import { loadZstd } from '../../../storage/base/zstd.ts';
-import { Codec } from './codec.ts';
-import { checkOutputBytes, type DecompressionGate, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
+import { decodeZstd, decodeZstdSync } from '../../../storage/base/zstd.ts';
+import {
+  checkOutputBytes,
+  type DecompressionGate,
+  runCodec,
+  SYNC_OUTPUT_BYTES_MAX,
+} from './decompression-limits.ts';
 import { invalidRecord } from './errors.ts';
 
 const FRAME_MAGIC = 0xfd2fb528;
@@ -22,8 +26,6 @@ const SINGLE_SEGMENT_BIT = 0x20;
 const BLOCK_RAW = 0;
 const BLOCK_RLE = 1;
 const BLOCK_COMPRESSED = 2;
-
-const ZSTD = new Codec('zstd', async () => loadZstd());
 
 export function decompressZstd(
   section: Buffer,
@@ -46,13 +48,8 @@ export function decompressZstd(
     position = frame.end;
   }
   checkOutputBytes(outputBytes, outputBytesMax);
-  return gate.run(outputBytes, () =>
-    ZSTD.run((zstd) =>
-      outputBytes > SYNC_OUTPUT_BYTES_MAX
-        ? zstd.decode(section, outputBytes)
-        : zstd.decodeSync(section, outputBytes),
-    ),
-  );
+  const decode = outputBytes > SYNC_OUTPUT_BYTES_MAX ? decodeZstd : decodeZstdSync;
+  return gate.run(outputBytes, () => runCodec('zstd', () => decode(section, outputBytes)));
 }
 
 function scanFrame(section: Buffer, start: number): { readonly outputBytes: number; readonly end: number } {

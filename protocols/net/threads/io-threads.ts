@@ -1,6 +1,6 @@
 // Assigns listeners to I/O threads, and replaces a thread that fails. A thread runs only while it has a listener.
 import type { Clock, Logger, Timer } from '../../port/index.ts';
-import { bindShared, hasReusePort } from '../shared-port.ts';
+import { bindShared, HAS_REUSE_PORT } from '../shared-port.ts';
 import type { AcceptHandler, BindOptions, BoundPort, ProxyResult, SocketSource } from '../socket-source.ts';
 import type { HandshakeHandler, TlsHandshaker } from '../tls-handshaker.ts';
 import type { UpgradeHandler, WebSocketSettings } from '../websocket/upgrade.ts';
@@ -45,7 +45,7 @@ export class IoThreads implements SocketSource<ThreadSocket> {
   }
 
   async bind(options: BindOptions, handler: AcceptHandler<ThreadSocket>): Promise<BoundPort> {
-    if (this.#slots.length === 1 || options.keepsOrder || !hasReusePort()) {
+    if (this.#slots.length === 1 || options.keepsOrder || !HAS_REUSE_PORT) {
       const leastUsed = this.#slots.reduce((a, b) => (b.bindings.size < a.bindings.size ? b : a));
       return this.#bindOn(leastUsed, options, handler);
     }

@@ -62,7 +62,7 @@ function createHttpServer(): Server {
 
 function onUpgradeRequest(request: IncomingMessage, stream: Duplex, head: Buffer): void {
   const { socket } = request;
-  // Since Node 26, a request with an unread body comes with a wrapper, which repeats the socket's errors.
+  // A request with an unread body comes with a wrapper, which repeats the socket's errors.
   if (stream !== socket) {
     stream.on('error', () => undefined);
     reject(socket, HAS_BODY);

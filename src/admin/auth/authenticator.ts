@@ -1,6 +1,5 @@
 // Identifies the caller of a request by its Authorization header, session cookie or client certificate, in that order.
 
-import { setMaxListeners } from 'node:events';
 import type { Socket } from 'node:net';
 import { parseCookie, stringifySetCookie } from 'cookie';
 import type { FastifyRequest } from 'fastify';
@@ -161,8 +160,6 @@ export class HttpAuthenticator {
     const existing = this.#closeSignals.get(socket);
     if (existing !== undefined) return existing;
     const controller = new AbortController();
-    // Pipelined requests share the signal.
-    setMaxListeners(0, controller.signal);
     // The default reason has a stack trace, which would keep the socket and its requests in memory.
     socket.once('close', () => controller.abort('closed'));
     this.#closeSignals.set(socket, controller.signal);

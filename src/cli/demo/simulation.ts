@@ -1,5 +1,4 @@
 // Fills the demo's hub with a day of history, and runs its simulated clients over the real listeners.
-import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inProcessPrincipal } from '../../../protocols/access/principals.ts';
 import type { Logger } from '../../../protocols/port/index.ts';
@@ -22,7 +21,6 @@ export async function simulate(broker: Broker, log: Logger): Promise<() => void>
   await writeHistory(broker);
   await configure(formatAddress(addressOf('admin')));
   const stopped = new AbortController();
-  setMaxListeners(0, stopped.signal);
   const actors: Actor[] = [
     ...mqttActors(`mqtt://${formatAddress(addressOf('mqtt'))}`),
     (signal) => runConsumerGroup(addressOf('kafka'), signal),

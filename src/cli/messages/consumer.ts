@@ -1,6 +1,5 @@
 // Reads and prints records for `polylog consume` and `polylog tail`. Without --follow it stops at the end offsets that a
 // topic had when its read began.
-import { setMaxListeners } from 'node:events';
 import type { GroupOffsets } from '../../admin/groups/offset-routes.ts';
 import { RECORD_CSV_HEADER } from '../../admin/record-csv.ts';
 import type { RecordsEnd } from '../../admin/records/ndjson.ts';
@@ -227,7 +226,6 @@ export class Consumer {
     const ended = new AbortController();
     const { interrupted } = this.#io;
     const signal = interrupted === undefined ? ended.signal : AbortSignal.any([ended.signal, interrupted]);
-    setMaxListeners(0, signal);
     const streams = this.#selection.topics.map((topic) => this.#follow(topic, from, signal));
     await Promise.race(streams).finally(() => ended.abort());
   }

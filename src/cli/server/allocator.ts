@@ -3,10 +3,11 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { availableParallelism } from 'node:os';
 import { setImmediate } from 'node:timers/promises';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import { expandHome } from '../../config/data-directory.ts';
-import { automaticIoThreads, availableCores } from '../../config/io-threads.ts';
+import { automaticIoThreads } from '../../config/io-threads.ts';
 
 /**
  * By default, glibc raises its mmap threshold as large buffers come and go, and then keeps their peak, which is about
@@ -30,7 +31,6 @@ const FILE_OPTION = /^--(?:env[-_]file(?:[-_]if[-_]exists)?|[\w-]*config(?:[-_]f
 
 type Process = Pick<NodeJS.Process, 'platform' | 'env' | 'execPath' | 'execArgv' | 'argv' | 'send'> & {
   readonly permission?: unknown;
-  /** Since Node 22.15. */
   execve?(file: string, args: readonly string[], environment: NodeJS.ProcessEnv): void;
 };
 
@@ -60,10 +60,10 @@ export async function restartWith(
   variables: Variables,
   configFile: string | undefined,
   self: Process = process,
-  cores = availableCores(),
+  cores = availableParallelism(),
 ): Promise<void> {
   const { env } = self;
-  if (self.platform !== 'linux' || self.execve === undefined) return;
+  if (self.platform !== 'linux') return;
   if (RESTARTED in env || Object.keys(variables).every((name) => name in env)) return;
   // The manual names an explicit threshold as the way to avoid any restart.
   if ('MALLOC_MMAP_THRESHOLD_' in env) return;
@@ -76,7 +76,7 @@ export async function restartWith(
   // The new process would not know of a signal that this one has caught. The event loop polls between two immediates.
   await setImmediate();
   await setImmediate();
-  self.execve(self.execPath, args, { ...variables, ...env, [RESTARTED]: '1' });
+  self.execve!(self.execPath, args, { ...variables, ...env, [RESTARTED]: '1' });
 }
 
 /**
@@ -85,7 +85,7 @@ export async function restartWith(
  */
 function v8PoolOptions({ execArgv, env }: Process, cores: number): string[] {
   const isExplicit = /v8[-_]pool[-_]size/.test([...execArgv, env['NODE_OPTIONS']].join(' '));
-  return cores <= 2 && !isExplicit ? [`--v8-pool-size=${Math.ceil(cores)}`] : [];
+  return cores <= 2 && !isExplicit ? [`--v8-pool-size=${cores}`] : [];
 }
 
 /**

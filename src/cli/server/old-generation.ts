@@ -1,6 +1,7 @@
 // Sets how far the heap grows between full garbage collections, because V8's own choice errs both ways. With many
 // devices it lets the heap quadruple. With bulk data it may allow only 8 MiB, which socket read buffers use up at once.
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapStatistics } from 'node:v8';
+import { setV8Option } from './v8-options.ts';
 
 const MIB = 1024 * 1024;
 const HEADROOM_BYTES = 28 * MIB;
@@ -12,8 +13,6 @@ const SMALL_HEAP_BYTES_MAX = 72 * MIB;
  */
 const GROWTH_PERCENT_MIN = 35;
 
-/** Matches the V8 versions of Node 24 to 26, which have {@link EXTERNAL_FLAG}. V8 prints an error for a flag that it does not know. */
-const EXTERNAL_FLAG_VERSIONS = /^(13\.6|14\.[0-6])\./;
 const EXTERNAL_FLAG = 'external-memory-accounted-in-global-limit';
 /** The flag is set while the estimated peak is below the first share of the memory limit, and cleared above the second. */
 const [EXTERNAL_START_SHARE, EXTERNAL_STOP_SHARE] = [0.5, 0.6];
@@ -31,8 +30,6 @@ const fullCollections = new FinalizationRegistry<() => void>((callback) => callb
 export function limitOldGenerationGrowth(memoryBytes: number): void {
   const explicit = process.execArgv.join(' ').replaceAll('_', '-');
   if (explicit.includes('heap-growing')) return;
-  const hasExternalFlag =
-    EXTERNAL_FLAG_VERSIONS.test(process.versions.v8) && !explicit.includes('external-memory');
   let percent = 0;
   let countsExternal: boolean | undefined;
   // Other threads read the flags meanwhile, so each is written only when its value changes.
@@ -40,12 +37,12 @@ export function limitOldGenerationGrowth(memoryBytes: number): void {
     const { used_heap_size: heapBytes, external_memory: externalBytes } = getHeapStatistics();
     if (growthPercent(heapBytes) !== percent) {
       percent = growthPercent(heapBytes);
-      setFlagsFromString(`--heap-growing-percent=${percent}`);
+      setV8Option(`--heap-growing-percent=${percent}`);
     }
-    if (hasExternalFlag) {
+    if (!explicit.includes('external-memory')) {
       const usage = { heapBytes, externalBytes, residentBytes: process.memoryUsage.rss() };
       const shouldCount = shouldCountExternal(usage, memoryBytes, countsExternal === true);
-      if (shouldCount !== countsExternal) setFlagsFromString(`--${shouldCount ? '' : 'no-'}${EXTERNAL_FLAG}`);
+      if (shouldCount !== countsExternal) setV8Option(`--${shouldCount ? '' : 'no-'}${EXTERNAL_FLAG}`);
       countsExternal = shouldCount;
     }
     fullCollections.register({}, update);

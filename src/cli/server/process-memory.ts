@@ -1,13 +1,14 @@
 // Gives the memory monitor access to this process. It sets a V8 flag, so an embedded hub must not use it.
 
 import { readFileSync } from 'node:fs';
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapStatistics } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { Cgroup } from '../../config/cgroup.ts';
 import type { ProcessMemory } from '../../hub/memory-monitor.ts';
+import { setV8Option } from './v8-options.ts';
 
 const MIB = 1024 * 1024;
-/** About what a busy fetch, scan or I/O thread holds. Node 20 cannot measure a thread from outside. */
+/** About what a busy fetch, scan or I/O thread holds. */
 const THREAD_BYTES = 15 * MIB;
 /** Returning the heap's freed pages takes two more collections, so smaller amounts stay. */
 const RETURNED_BYTES_MIN = 16 * MIB;
@@ -48,7 +49,7 @@ function measureAnonymous(): number {
 }
 
 /**
- * Node 24 and later keep the pages that a collection frees, until V8 finds the process idle. After a fleet has left, those
+ * V8 keeps the pages that a collection frees, until it finds the process idle. After a fleet has left, those
  * pages would count as a shortage, and keep the fleet from returning.
  */
 function returnFreedPages(collect: Collector): void {
@@ -59,7 +60,7 @@ function returnFreedPages(collect: Collector): void {
 
 /** Call before any thread starts, and before {@link PROCESS_MEMORY} collects garbage. */
 export function exposeCollector(): void {
-  setFlagsFromString('--expose-gc');
+  setV8Option('--expose-gc');
 }
 
 export const PROCESS_MEMORY: ProcessMemory = {

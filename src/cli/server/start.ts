@@ -18,7 +18,6 @@ import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { allocatorVariables, isEntryPoint, restartWith } from './allocator.ts';
 import { banner } from './banner.ts';
 import { limitBufferGarbage } from './buffer-garbage.ts';
-import { enableBufferTransfer } from './buffer-transfer.ts';
 import { tuneCompilers } from './compilers.ts';
 import { configFromOptions, originOf, type StartOptions, toLoadOptions } from './config-option.ts';
 import { retainEventLoopClasses } from './hidden-classes.ts';
@@ -67,10 +66,9 @@ export async function start(flags: StartOptions, cli: CliIo, demo?: Demo): Promi
   };
   exitOnUncaughtError(log);
   limitYoungGeneration(totalBytes);
-  limitBufferGarbage(totalBytes);
+  limitBufferGarbage();
   limitOldGenerationGrowth(totalBytes);
   tuneCompilers(isMemorySmall);
-  enableBufferTransfer();
   exposeCollector();
   retainEventLoopClasses();
   for (const warning of [...config.warnings, ...ignoredFleetWarnings(config)])

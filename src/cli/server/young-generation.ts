@@ -5,7 +5,8 @@
 // --max-semi-space-size cannot be set in a running process, but the growth factor can. V8 resets that factor when a
 // worker thread starts.
 import { PerformanceObserver } from 'node:perf_hooks';
-import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics } from 'node:v8';
+import { setV8Option } from './v8-options.ts';
 
 const MIB = 1024 * 1024;
 /** Two semi-spaces of 4 MiB, plus V8's overhead. */
@@ -20,7 +21,7 @@ const SHRINK_CHECK_INTERVAL_MS = 10_000;
 export function limitYoungGeneration(memoryBytes: number): void {
   if (/semi[-_]space/.test([...process.execArgv, process.env['NODE_OPTIONS']].join(' '))) return;
   // At the larger size, V8 would allocate all objects of a site in the old generation because a burst of them survived.
-  setFlagsFromString('--no-allocation-site-pretenuring');
+  setV8Option('--no-allocation-site-pretenuring');
   const collections = new PerformanceObserver(updateGrowthFactor);
   let isGrowing: boolean | undefined;
   updateGrowthFactor();
@@ -39,7 +40,7 @@ export function limitYoungGeneration(memoryBytes: number): void {
     const mayDouble = 2 * sizeOf('new_space') <= (isLarge ? 2 : 1) * YOUNG_GENERATION_BYTES_MAX;
     if (mayDouble === isGrowing) return;
     isGrowing = mayDouble;
-    setFlagsFromString(`--semi-space-growth-factor=${isGrowing ? 2 : 1}`);
+    setV8Option(`--semi-space-growth-factor=${isGrowing ? 2 : 1}`);
     if (isGrowing) collections.observe({ type: 'gc' });
     else collections.disconnect();
   }

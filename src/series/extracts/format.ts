@@ -10,7 +10,7 @@ import { basename } from 'node:path';
 import type { RecordCursor } from '../../../protocols/port/index.ts';
 import { crc32c } from '../../../storage/base/crc32c.ts';
 import { sum } from '../../../storage/base/sum.ts';
-import { loadZstd } from '../../../storage/base/zstd.ts';
+import { decodeZstdSync, encodeZstdSync } from '../../../storage/base/zstd.ts';
 import { freeBuffer } from '../../../storage/read/index.ts';
 import { valueSchemaHeader } from '../../features/schemas/decoding/encoded-record.ts';
 import { VALUE_BYTES_MAX } from '../message-reader.ts';
@@ -237,7 +237,7 @@ function storedLength(valueBytes: number): number {
 
 /** Frees `content`. */
 function encodeSection(content: Buffer): Buffer {
-  const frame = loadZstd().encodeSync(content, ZSTD_LEVEL);
+  const frame = encodeZstdSync(content, ZSTD_LEVEL);
   const section = Buffer.concat([Buffer.alloc(SECTION_HEAD_BYTES), frame]);
   section.writeUInt32LE(section.length, STORED_LENGTH_AT);
   section.writeUInt32LE(content.length, CONTENT_LENGTH_AT);
@@ -256,7 +256,7 @@ function readSection(descriptor: number, position: number): { content: Buffer; s
   };
   const section = read(read(SECTION_HEAD_BYTES).readUInt32LE(STORED_LENGTH_AT));
   if (section.readUInt32LE() !== checksumOf(section)) throw new Error('wrong checksum');
-  const content = loadZstd().decodeSync(
+  const content = decodeZstdSync(
     section.subarray(SECTION_HEAD_BYTES),
     section.readUInt32LE(CONTENT_LENGTH_AT),
   );

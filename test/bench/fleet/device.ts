@@ -22,7 +22,7 @@ const nameOf = (number: number): string => `unit-${number}`;
 export const deviceNames = (length: number): string[] =>
   Array.from({ length }, (_, number) => nameOf(number));
 
-/** Node 24 would also offer a post-quantum key exchange, which the hub accepts and Debian 12's Mosquitto does not. */
+/** Node would also offer a post-quantum key exchange, which the hub accepts and Debian 12's Mosquitto does not. */
 export const deviceContext = (ca: string | Buffer, isPostQuantum = false): SecureContext =>
   createSecureContext({ ca, ecdhCurve: isPostQuantum ? 'X25519MLKEM768' : 'X25519' });
 

@@ -3,6 +3,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { zstdCompressSync } from 'node:zlib';
 import {
   Admin,
   ConfigResourceTypes,
@@ -10,7 +11,6 @@ import {
   ListOffsetTimestamps,
   Producer,
 } from '@platformatic/kafka';
-import { Encoder } from '@toondepauw/node-zstd';
 import kafkajs, { type Consumer, type ConsumerRunConfig, type EachMessagePayload } from 'kafkajs';
 import { compressFrameSync } from 'lz4-napi';
 import { compress } from 'snappy';
@@ -23,7 +23,7 @@ const noDecompress = async (): Promise<Buffer> => Promise.reject(new Error('unex
 const codecs: Readonly<Record<number, (data: Buffer) => Promise<Buffer>>> = {
   [CompressionTypes.Snappy]: async (data) => (await compress(data)) as Buffer,
   [CompressionTypes.LZ4]: async (data) => compressFrameSync(data),
-  [CompressionTypes.ZSTD]: (data) => new Encoder(3).encode(data),
+  [CompressionTypes.ZSTD]: async (data) => zstdCompressSync(data),
 };
 for (const [type, encode] of Object.entries(codecs)) {
   CompressionCodecs[type as unknown as keyof typeof CompressionCodecs] = () => ({

@@ -84,8 +84,7 @@ function whenAssigned(consumer: TextConsumer, partitions: number): Promise<void>
   });
 }
 
-// The client supports zstd only on Node.js 22.15 and later.
-test.each(['none', 'gzip', 'snappy', 'lz4'] as const)('codec %s', async (compression) => {
+test.each(['none', 'gzip', 'snappy', 'lz4', 'zstd'] as const)('codec %s', async (compression) => {
   const topic = `codec-${compression}`;
   await kafka.createTopic(topic);
   const values = Array.from({ length: 100 }, (_, index) => `value ${index} `.repeat(20));

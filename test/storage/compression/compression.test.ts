@@ -1,6 +1,6 @@
 // Which segments are compressed, and that they read as before.
 import { randomBytes } from 'node:crypto';
-import { Decoder } from '@toondepauw/node-zstd';
+import { zstdDecompressSync } from 'node:zlib';
 import { describe, expect, it, vi } from 'vitest';
 import { freeBuffer } from '../../../storage/base/free-buffer.ts';
 import { COMPACTION_BACK_OFF } from '../../../storage/limits.ts';
@@ -19,7 +19,7 @@ describe('a compressed segment', () => {
     const original = machine.disk.bytesOf(machine.path);
     await machine.compress();
     const stored = machine.disk.bytesOf(machine.path);
-    expect(new Decoder().decodeSync(stored).equals(original)).toBe(true);
+    expect(zstdDecompressSync(stored).equals(original)).toBe(true);
     expect([machine.log.byteSize, machine.log.diskBytes]).toEqual([original.length, stored.length]);
     expect(stored.length).toBeLessThan(original.length / 3);
     expect(machine.features).toEqual(['compression']);

@@ -1,7 +1,8 @@
 // Damage in compressed segments: what it costs, and its repair.
-import { Encoder } from '@toondepauw/node-zstd';
+
 import { expect, it } from 'vitest';
 import { crc32c } from '../../../storage/base/crc32c.ts';
+import { encodeZstdSync } from '../../../storage/base/zstd.ts';
 import { decompressLog } from '../../../storage/inspect/index.ts';
 import { verifySegment } from '../../../storage/repair/verification.ts';
 import {
@@ -93,7 +94,7 @@ it('decompression refuses a damaged segment and leaves it unchanged, but a trunc
 
 it('a block that could expand beyond 128 KiB is not decoded, even with valid checksums', () => {
   const table = new BlockTable({ blockBytes: BLOCK_BYTES, byteSize: 2 * BLOCK_BYTES });
-  const frames = [BLOCK_BYTES, 1 << 20].map((size) => new Encoder(1).encodeSync(Buffer.alloc(size)));
+  const frames = [BLOCK_BYTES, 1 << 20].map((size) => encodeZstdSync(Buffer.alloc(size), 1));
   for (const [block, frame] of frames.entries()) table.add(block, frame);
   expect(frames.map((frame, block) => table.matches(block, frame))).toEqual([true, false]);
 });

@@ -2,13 +2,13 @@
 
 import { randomBytes } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
-import { Encoder } from '@toondepauw/node-zstd';
 import { compressFrameSync } from 'lz4-napi';
 import { compressSync } from 'snappy';
 import { describe, expect, it, vi } from 'vitest';
 import { COMPRESSION, decompress } from '../../../../protocols/kafka/records/compression.ts';
 import { RecordsError } from '../../../../protocols/kafka/records/errors.ts';
 import { xxh32 } from '../../../../protocols/kafka/records/xxh32.ts';
+import { encodeZstdSync } from '../../../../storage/base/zstd.ts';
 
 const KIBIBYTE = 1024;
 const MEBIBYTE = 1024 * KIBIBYTE;
@@ -30,7 +30,7 @@ const CODECS = [
     code: COMPRESSION.lz4,
     compress: (data: Buffer) => declaring(7, compressFrameSync(data)),
   },
-  { name: 'zstd', code: COMPRESSION.zstd, compress: (data: Buffer) => new Encoder(3).encodeSync(data) },
+  { name: 'zstd', code: COMPRESSION.zstd, compress: (data: Buffer) => encodeZstdSync(data, 3) },
 ] as const;
 
 const TEXT = Buffer.from('the quick brown fox jumps over the lazy dog; '.repeat(40));
@@ -200,7 +200,7 @@ describe('zstd', () => {
   });
 
   it('accepts multiple and skippable frames', async () => {
-    const frame = new Encoder(3).encodeSync(TEXT);
+    const frame = encodeZstdSync(TEXT, 3);
     const skippable = Buffer.from([0x53, 0x2a, 0x4d, 0x18, 2, 0, 0, 0, 9, 9]);
     const output = await decompress(COMPRESSION.zstd, Buffer.concat([frame, skippable, frame]), LIMIT);
     expect(output.equals(Buffer.concat([TEXT, TEXT]))).toBe(true);

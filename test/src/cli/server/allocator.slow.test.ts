@@ -34,7 +34,7 @@ it('keeps the arguments and the environment, and restarts once even if glibc rem
 
 it.each([
   ['a secured fleet on two cores', VARIABLES, 2, {}, ['--v8-pool-size=2']],
-  ['a CPU quota of half a core', VARIABLES, 0.5, {}, ['--v8-pool-size=1']],
+  ['one core', VARIABLES, 1, {}, ['--v8-pool-size=1']],
   ['a small hub without TLS', { MALLOC_MMAP_THRESHOLD_: '131072' }, 2, {}, []],
   ['an explicit size', VARIABLES, 2, { env: { NODE_OPTIONS: '--v8-pool-size=3' } }, []],
 ])("sizes V8's thread pool for %s", async (_, variables, cores, fields, options) => {
@@ -115,7 +115,7 @@ it.runIf(process.platform === 'linux').each([
 });
 
 it.runIf(process.platform === 'linux').each([
-  ['256MiB', 'execve' in process],
+  ['256MiB', true],
   ['1GiB', false],
 ])('starts and stops under the same process ID with %s', { timeout: 60_000 }, async (limit, isRestarted) => {
   const directory = temporaryDirectory();

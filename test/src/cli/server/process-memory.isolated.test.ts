@@ -20,7 +20,7 @@ it.runIf(process.platform === 'linux')('returns the pages of dropped objects to 
   const fullBytes = PROCESS_MEMORY.measureAnonymous!();
   objects.length = 0;
   PROCESS_MEMORY.collectGarbage();
-  // Node 20 unmaps the pages in the background.
+  // V8 may unmap the pages in the background.
   await expect
     .poll(() => fullBytes - PROCESS_MEMORY.measureAnonymous!(), { timeout: 5000 })
     .toBeGreaterThan(100 * MIB);

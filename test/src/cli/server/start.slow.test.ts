@@ -6,7 +6,7 @@ import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, inject, it, vi } from 'vitest';
-import { automaticIoThreads, availableCores } from '../../../../src/config/io-threads.ts';
+import { automaticIoThreads } from '../../../../src/config/io-threads.ts';
 import { availableMemory } from '../../../../src/config/memory.ts';
 import { packageVersion } from '../../../../src/package-files.ts';
 import { createCertificates } from '../../../helpers/certificates.ts';
@@ -132,8 +132,7 @@ describe('a hub', () => {
       );
       children.push(child);
       const metrics = await (await fetch(`${await ready(child)}/metrics`)).text();
-      // A container's limits still apply.
-      const automatic = hasTls ? automaticIoThreads(availableMemory().totalBytes, availableCores(3)) : 0;
+      const automatic = hasTls ? automaticIoThreads(availableMemory().totalBytes, 3) : 0;
       const expected = setting === 'unset' ? automatic : setting;
       expect(metrics).toContain(`\npolylog_io_threads ${expected}\n`);
       child.kill('SIGTERM');

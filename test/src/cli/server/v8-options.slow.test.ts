@@ -1,6 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { Child } from '../../../helpers/child.ts';
 import { hubConfigText, startConfiguredHub, temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { until } from '../../../helpers/wait.ts';
 
@@ -27,3 +28,15 @@ it('sets only documented V8 options, and changes none that it need not', async (
   expect(later.filter((option) => option === '--heap-growing-percent=35')).toHaveLength(1);
   expect(hub.log()).not.toMatch(/unrecognized flag|illegal value/);
 }, 60_000);
+
+it('sets only the options that a later version of V8 lists', async () => {
+  const script = `
+    Object.defineProperty(process.versions, 'v8', { value: '99.0.0' });
+    const { setV8Option } = await import('./src/cli/server/v8-options.ts');
+    for (const option of ['--no-such-option', '--heap-growing=1', '--heap-growing-percent=35', '--no-maglev'])
+      setV8Option(option);`;
+  const preload = join(import.meta.dirname, 'record-v8-options.cjs');
+  const args = ['--require', preload, '--input-type=module', '--eval', script];
+  const { stderr } = await new Child(process.execPath, args).finished;
+  expect(`${stderr}`).toBe('option --heap-growing-percent=35\noption --no-maglev\n');
+});

@@ -4,7 +4,7 @@ import { run } from '../../../helpers/child.ts';
 
 /**
  * Returns the size of one semi-space after a load that makes it grow. Takes the minimum of the last samples, because
- * Node 24 exceeds the size briefly before a collection.
+ * V8 exceeds the size briefly before a collection.
  */
 async function semiSpaceMebibytes({ memoryMiB = 2048, heapMiB = 0, flags = [] as string[] } = {}) {
   const script = `
