@@ -34,8 +34,7 @@ export function noteAbandoned(socket: Socket): boolean {
     noteMissing('Server._handle');
     return false;
   }
-  const watch = watches.get(server) ?? new OverloadWatch(server);
-  watches.set(server, watch);
+  const watch = watches.getOrInsertComputed(server, () => new OverloadWatch(server));
   watch.abandonedCount++;
   return watch.isShort;
 }

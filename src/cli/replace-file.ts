@@ -20,6 +20,6 @@ export async function replaceFile(file: string, content: string, mode: number): 
   }
   // Windows cannot flush a directory.
   if (process.platform === 'win32') return;
-  const directory = await open(path.dirname(file), 'r');
-  await directory.sync().finally(() => directory.close());
+  await using directory = await open(path.dirname(file), 'r');
+  await directory.sync();
 }

@@ -7,9 +7,7 @@ export function printConfig(tree: RawConfig): string {
   const blocks = new Map<string, EffectiveValue[]>();
   for (const value of effectiveValues(tree)) {
     const section = sectionPath(value).join('.');
-    const block = blocks.get(section);
-    if (block === undefined) blocks.set(section, [value]);
-    else block.push(value);
+    blocks.getOrInsert(section, []).push(value);
   }
   return `${[...blocks.values()].map(printBlock).join('\n\n')}\n`;
 }

@@ -42,9 +42,7 @@ const trees = new WeakMap<z.ZodType, SchemaNode>();
 
 /** @throws TypeError if the schema uses an unsupported zod type */
 export function schemaTree(schema: z.ZodType): SchemaNode {
-  const tree = trees.get(schema) ?? buildTree(schema);
-  trees.set(schema, tree);
-  return tree;
+  return trees.getOrInsertComputed(schema, () => buildTree(schema));
 }
 
 function buildTree(schema: z.ZodType): SchemaNode {

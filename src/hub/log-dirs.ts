@@ -195,8 +195,10 @@ export class HubLogDirs implements LogDirs {
   }
 
   #update(name: string): void {
-    const work = this.#updates.get(name) ?? new CoalescedWork(() => this.#reopenPartitions(name));
-    this.#updates.set(name, work);
+    const work = this.#updates.getOrInsertComputed(
+      name,
+      () => new CoalescedWork(() => this.#reopenPartitions(name)),
+    );
     void work.run(); // never rejects
   }
 

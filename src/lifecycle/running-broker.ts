@@ -168,10 +168,8 @@ class RunningBroker implements Broker {
   #recovery: Recovery | undefined;
   #stopping: Promise<void> | undefined;
   #haltReason: string | undefined;
-  #onHalted!: (reason: string) => void;
-  readonly halted = new Promise<string>((resolve) => {
-    this.#onHalted = resolve;
-  });
+  readonly #halting = Promise.withResolvers<string>();
+  readonly halted = this.#halting.promise;
 
   constructor(
     config: BrokerConfig,
@@ -458,7 +456,7 @@ class RunningBroker implements Broker {
     this.#log.error('node-halted', { reason });
     void this.#listeners.close(this.#listeners.views().map(({ name }) => name));
     if (this.#state === 'started') void this.stop();
-    this.#onHalted(reason);
+    this.#halting.resolve(reason);
   }
 
   async #stop(): Promise<void> {

@@ -148,10 +148,7 @@ export async function openSingleNode(
 
 /** Delays the removal of records until the front ends have recovered their state from them. Only the first outcome counts. */
 function holdRemovals(store: LogStore): (outcome: 'started' | 'failed') => void {
-  let end!: (outcome: 'started' | 'failed') => void;
-  const outcome = new Promise<'started' | 'failed'>((resolve) => {
-    end = resolve;
-  });
+  const { promise: outcome, resolve: end } = Promise.withResolvers<'started' | 'failed'>();
   store.context.removalGuards.add(async (_log, endOffset) => ((await outcome) === 'started' ? endOffset : 0));
   return end;
 }

@@ -26,8 +26,7 @@ export class Samples implements MetricSink {
   add(name: string, value: number, rawLabels: MetricLabels = {}): void {
     const labels = escapeLabels(rawLabels);
     this.#check(name, labels, false);
-    const samples = this.#scalars.get(name) ?? new Map<string, Sample>();
-    this.#scalars.set(name, samples);
+    const samples = this.#scalars.getOrInsertComputed(name, () => new Map<string, Sample>());
     const key = Object.values(labels).join('\n');
     const existing = samples.get(key);
     if (existing === undefined) samples.set(key, { labels, value });
@@ -38,8 +37,7 @@ export class Samples implements MetricSink {
   addHistogram(name: string, histogram: Histogram, rawLabels: MetricLabels = {}): void {
     const labels = escapeLabels(rawLabels);
     this.#check(name, labels, true);
-    const samples = this.#histograms.get(name) ?? [];
-    this.#histograms.set(name, samples);
+    const samples = this.#histograms.getOrInsert(name, []);
     const metricName = `${this.#prefix}${name}`;
     const bucket = `${metricName}_bucket`;
     let count = 0;

@@ -66,11 +66,10 @@ export class SeriesEngine {
    * most two per thread, however many queries it sends.
    */
   async runJob<Result>(owner: string, job: () => Promise<Result>): Promise<Result> {
-    const jobs = this.#jobsByOwner.get(owner) ?? {
+    const jobs = this.#jobsByOwner.getOrInsertComputed(owner, () => ({
       permits: new Semaphore(2 * this.threads.countMax),
       count: 0,
-    };
-    this.#jobsByOwner.set(owner, jobs);
+    }));
     jobs.count++;
     try {
       return await jobs.permits.run(job);

@@ -104,11 +104,10 @@ export class RemoteIndex {
     const { cluster, clock } = this.#hub;
     const leader = cluster.leaderOf(topic, partition);
     if (leader < 0) return undefined;
-    const node = this.#nodes.get(leader) ?? {
+    const node = this.#nodes.getOrInsertComputed(leader, () => ({
       requests: new Semaphore(REQUESTS_PER_NODE_MAX),
       retryAtMs: Number.NEGATIVE_INFINITY,
-    };
-    this.#nodes.set(leader, node);
+    }));
     return node.requests.run(async () => {
       if (clock.monotonic() < node.retryAtMs) return undefined;
       const request = { ...fields, topicId, partition };

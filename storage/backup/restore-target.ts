@@ -109,9 +109,7 @@ export class RestoreTarget {
 
   /** Keeps a range without records out of the log's lag and record counts. Call it before {@link endLogs}. */
   addGap(logDirectory: string, range: OffsetRange): void {
-    const gaps = this.#gaps.get(logDirectory) ?? [];
-    gaps.push({ ...range, atMs: SKIPPED_AT_MS });
-    this.#gaps.set(logDirectory, gaps);
+    this.#gaps.getOrInsert(logDirectory, []).push({ ...range, atMs: SKIPPED_AT_MS });
   }
 
   /**

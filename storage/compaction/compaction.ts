@@ -256,16 +256,11 @@ export class Compaction {
   }
 
   #getOrCreateState(log: CompactedLog): LogState {
-    let state = this.#states.get(log);
-    if (state === undefined) {
-      state = {
-        isCheckpointProvisional: false,
-        failures: 0,
-        retryAtMonotonicMs: Number.NEGATIVE_INFINITY,
-      };
-      this.#states.set(log, state);
-    }
-    return state;
+    return this.#states.getOrInsertComputed(log, () => ({
+      isCheckpointProvisional: false,
+      failures: 0,
+      retryAtMonotonicMs: Number.NEGATIVE_INFINITY,
+    }));
   }
 
   /** A fresh hash key for each run prevents producers from crafting collisions. */

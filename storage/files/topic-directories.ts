@@ -88,12 +88,9 @@ export class TopicDirectories {
   /** Whether the directory exists and does not belong to another topic id. */
   async has(topic: string, topicId: string): Promise<boolean> {
     assertName(topic);
-    let lookup = this.#lookups.get(topicId);
-    if (lookup === undefined) {
-      lookup = this.#lookUp(topic, topicId).finally(() => this.#lookups.delete(topicId));
-      this.#lookups.set(topicId, lookup);
-    }
-    return lookup;
+    return this.#lookups.getOrInsertComputed(topicId, () =>
+      this.#lookUp(topic, topicId).finally(() => this.#lookups.delete(topicId)),
+    );
   }
 
   async #lookUp(topic: string, topicId: string): Promise<boolean> {

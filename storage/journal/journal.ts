@@ -259,9 +259,7 @@ export class Journal {
   }
 
   #noteSetAside({ topicId, partition }: PartitionId, endOffset: number, path: string): void {
-    const runs = this.#setAside.get(topicId) ?? [];
-    runs.push({ partition, endOffset, path });
-    this.#setAside.set(topicId, runs);
+    this.#setAside.getOrInsert(topicId, []).push({ partition, endOffset, path });
   }
 
   #retainedPatchesOf({ topicId, partition }: PartitionId): SegmentPatch[] {

@@ -232,11 +232,9 @@ export class LogDirs {
   async #checkInTime(dir: LogDir): Promise<void> {
     const { clock, timeoutMs } = this.#options;
     if (this.#isClosed) return;
-    let check = this.#checks.get(dir);
-    if (check === undefined) {
-      check = this.#check(dir).finally(() => this.#checks.delete(dir));
-      this.#checks.set(dir, check);
-    }
+    const check = this.#checks.getOrInsertComputed(dir, () =>
+      this.#check(dir).finally(() => this.#checks.delete(dir)),
+    );
     if ((await withDeadline(clock.realTime ?? clock, timeoutMs, check)) === 'deadline')
       this.#setProblem(dir, `${dir.config.path} has not responded for ${timeoutMs} ms`);
   }

@@ -53,8 +53,7 @@ export class DamageGaps {
     const gap = this.arePassable ? damageAt(segment, first) : undefined;
     if (gap === undefined) return undefined;
     this.#markers ??= new WeakMap();
-    const finding = this.#markers.get(gap) ?? this.#findMarkers(segment, gap, false);
-    this.#markers.set(gap, finding);
+    const finding = this.#markers.getOrInsertComputed(gap, () => this.#findMarkers(segment, gap, false));
     finding.catch(() => this.#markers?.delete(gap));
     return finding.then((markers) => {
       const nextOffset = Math.min(gap.endOffset, upToOffset);
@@ -149,12 +148,7 @@ export class DamageGaps {
   #sharedScan(segment: Segment): Promise<boolean> {
     this.#scans ??= new Map();
     const scans = this.#scans;
-    let scan = scans.get(segment);
-    if (scan === undefined) {
-      scan = this.#scan(segment).finally(() => scans.delete(segment));
-      scans.set(segment, scan);
-    }
-    return scan;
+    return scans.getOrInsertComputed(segment, () => this.#scan(segment).finally(() => scans.delete(segment)));
   }
 
   async #scan(segment: Segment): Promise<boolean> {

@@ -380,8 +380,7 @@ export class GroupCoordinator {
 
   #setTimer(entry: GroupEntry, key: TimerKey, delayMs: number): void {
     this.#clearTimer(entry, key);
-    const timers = this.#timers.get(entry) ?? new Map<TimerKey, Timer>();
-    this.#timers.set(entry, timers);
+    const timers = this.#timers.getOrInsertComputed(entry, () => new Map<TimerKey, Timer>());
     const timer = this.#hub.clock.setTimer(delayMs, () => {
       timers.delete(key);
       this.#transition(entry, (ctx) => timerFired(entry.group, key, ctx));

@@ -138,9 +138,7 @@ export class OffsetExpiry {
       .filter((entry) => this.#isEvictable(entry))
       .map((entry) => ({ entry, usedAtMs: lastUsedAtMs(entry) }));
     for (const { entry } of found.sort((left, right) => right.usedAtMs - left.usedAtMs)) {
-      const entries = this.#evictable.get(entry.owner) ?? [];
-      entries.push(entry);
-      this.#evictable.set(entry.owner, entries);
+      this.#evictable.getOrInsert(entry.owner, []).push(entry);
     }
   }
 

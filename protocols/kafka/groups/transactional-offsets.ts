@@ -270,8 +270,10 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
     const [first] = entries;
     if (first === undefined) return ERROR_CODES.NONE;
     const { store } = this.#coordinator;
-    const inFlightWrites = this.#writesByProducer.get(producerId) ?? { promises: new Set(), recordCount: 0 };
-    this.#writesByProducer.set(producerId, inFlightWrites);
+    const inFlightWrites = this.#writesByProducer.getOrInsertComputed(producerId, () => ({
+      promises: new Set(),
+      recordCount: 0,
+    }));
     for (const entry of entries) entry.recordsInFlight++;
     const writePromise = store.writeTo(first.statePartition, records, { group: first.groupId, producerId });
     inFlightWrites.promises.add(writePromise);

@@ -27,9 +27,8 @@ export const alterUserScramCredentials = defineApi({
     const rejection = checkRequest(call, 'alter', deletions.length + upsertions.length);
     const changesByUser = new Map<string, Change[]>();
     const add = (user: string, change: Change): void => {
-      const changes = changesByUser.get(user) ?? [];
+      const changes = changesByUser.getOrInsert(user, []);
       changes.push(change);
-      changesByUser.set(user, changes);
     };
     for (const { name, mechanism } of deletions) add(name, { code: mechanism, credential: null });
     for (const { name, mechanism, ...credential } of upsertions) add(name, { code: mechanism, credential });

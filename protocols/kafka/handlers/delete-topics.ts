@@ -37,9 +37,7 @@ export const deleteTopics = defineApi({
     const byTopic = new Map<string, TopicRef[]>();
     for (const ref of refs) {
       const key = findTopic(call, ref)?.topicId ?? `${ref.topicId}/${ref.name}`;
-      const duplicates = byTopic.get(key);
-      if (duplicates === undefined) byTopic.set(key, [ref]);
-      else duplicates.push(ref);
+      byTopic.getOrInsert(key, []).push(ref);
     }
     const responses = await Promise.all(
       [...byTopic.values()].map((duplicates) => deleteUnlessDuplicated(request, call, duplicates)),

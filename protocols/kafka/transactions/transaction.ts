@@ -112,9 +112,7 @@ export function withPartitions(
   // Each set is copied once: a request may name all partitions of a topic.
   const copies = new Map<string, Set<number>>();
   for (const { topic, partition } of additions) {
-    const indexes = copies.get(topic) ?? new Set(partitions.get(topic));
-    indexes.add(partition);
-    copies.set(topic, indexes);
+    copies.getOrInsertComputed(topic, () => new Set(partitions.get(topic))).add(partition);
   }
   for (const [topic, indexes] of copies) partitions.set(topic, indexes);
   return {

@@ -33,9 +33,7 @@ export function createSubscriptionAdmin(context: Context): MqttSubscriptionAdmin
     }
     for (const subscription of matching) {
       const { clientId } = subscription.subscriber;
-      const views = viewsByClient.get(clientId) ?? [];
-      views.push(subscriptionView(clientId, true, subscription));
-      viewsByClient.set(clientId, views);
+      viewsByClient.getOrInsert(clientId, []).push(subscriptionView(clientId, true, subscription));
     }
     return viewsByClient;
   }

@@ -25,8 +25,7 @@ export class HttpCounters {
   }
 
   observeRequest(api: string, seconds: number): void {
-    const timings = this.#timings.get(api) ?? this.#hub.histogram();
-    this.#timings.set(api, timings);
+    const timings = this.#timings.getOrInsertComputed(api, () => this.#hub.histogram());
     timings.observe(seconds);
   }
 

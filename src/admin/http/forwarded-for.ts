@@ -20,8 +20,7 @@ export function clientAddress(
   trustedProxies: readonly string[] | undefined,
 ): string {
   if (trustedProxies === undefined || !header) return peerAddress;
-  const trusted = compiledLists.get(trustedProxies) ?? addressList(trustedProxies);
-  compiledLists.set(trustedProxies, trusted);
+  const trusted = compiledLists.getOrInsertComputed(trustedProxies, () => addressList(trustedProxies));
   const hops = String(header).split(',').slice(-HOPS_MAX);
   let address = peerAddress;
   while (hops.length > 0 && trusted.has(address)) address = parseHop(hops.pop()!.trim());

@@ -29,8 +29,11 @@ export class LargeReads {
 
   /** Starts the read at once if possible. One read per owner starts even without room, which guarantees progress. */
   add(owner: string, read: LargeRead): void {
-    const reads = this.#owners.get(owner) ?? { waiting: new Set(), started: new Set(), timer: undefined };
-    this.#owners.set(owner, reads);
+    const reads = this.#owners.getOrInsertComputed(owner, () => ({
+      waiting: new Set(),
+      started: new Set(),
+      timer: undefined,
+    }));
     reads.waiting.add(read);
     this.#startWaiting(owner, reads);
     if (reads.waiting.has(read)) this.#counters.delays++;

@@ -58,7 +58,7 @@ export async function readTopicLevel(
   function add(topic: string, messages: number): TopicNode | undefined {
     if (text !== undefined && !topic.toLowerCase().includes(text)) return undefined;
     const name = childOf(topic);
-    const node = nodes.get(name) ?? {
+    const node = nodes.getOrInsertComputed(name, () => ({
       topic: name,
       hasChildren: false,
       isRetained: false,
@@ -67,8 +67,7 @@ export async function readTopicLevel(
       lastValue: undefined,
       recentMessages: 0,
       latest: null,
-    };
-    nodes.set(name, node);
+    }));
     node.hasChildren ||= name !== topic;
     node.recentMessages += messages;
     if (!seen.has(topic)) node.topics++;

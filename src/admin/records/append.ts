@@ -113,9 +113,9 @@ export function acceptRecords(
       topic,
       input.isCopy ? requestedPartition % length : requestedPartition,
     );
-    const records = byPartition.get(partition) ?? [];
-    byPartition.set(partition, records);
-    records.push({ input, index, byteLength: storedBytes(input), isConfined: authorized.isConfined });
+    byPartition
+      .getOrInsert(partition, [])
+      .push({ input, index, byteLength: storedBytes(input), isConfined: authorized.isConfined });
   }
   return { rules, timestamps, principal, inputs, byPartition };
 }

@@ -55,23 +55,19 @@ export const directoryFiles = {
 
   async get(settings: DirectorySettings, key: string, range: ByteRange | undefined): Promise<Buffer> {
     const { root } = settings;
-    const file = await fs.open(join(root, key)).catch(ignoring('ENOENT', 'ENOTDIR'));
+    await using file = await fs.open(join(root, key)).catch(ignoring('ENOENT', 'ENOTDIR'));
     if (file === undefined) {
       await checkRoot(settings);
       throw new TargetError('missing', `object ${key} does not exist in ${root}`);
     }
-    try {
-      const offset = range?.offset ?? 0;
-      const length = Math.max(0, Math.min(range?.length ?? Infinity, (await file.stat()).size - offset));
-      checkSize(key, length);
-      const bytes = Buffer.allocUnsafeSlow(length);
-      let filled = 0;
-      for (let last = 1; filled < length && last > 0; filled += last)
-        last = (await file.read(bytes, filled, length - filled, offset + filled)).bytesRead;
-      return bytes.subarray(0, filled);
-    } finally {
-      await file.close();
-    }
+    const offset = range?.offset ?? 0;
+    const length = Math.max(0, Math.min(range?.length ?? Infinity, (await file.stat()).size - offset));
+    checkSize(key, length);
+    const bytes = Buffer.allocUnsafeSlow(length);
+    let filled = 0;
+    for (let last = 1; filled < length && last > 0; filled += last)
+      last = (await file.read(bytes, filled, length - filled, offset + filled)).bytesRead;
+    return bytes.subarray(0, filled);
   },
 
   /** Lists the one directory that `prefix` points into. The key of a subdirectory ends with `/`. */
@@ -221,12 +217,8 @@ async function removeAbandoned(newFile: string): Promise<void> {
 
 /** Some network file systems cannot flush a directory; their servers commit each directory operation. */
 async function syncDirectory(path: string): Promise<void> {
-  const directory = await fs.open(path).catch(ignoring(...UNSUPPORTED));
-  try {
-    await directory?.sync().catch(ignoring(...UNSUPPORTED));
-  } finally {
-    await directory?.close();
-  }
+  await using directory = await fs.open(path).catch(ignoring(...UNSUPPORTED));
+  await directory?.sync().catch(ignoring(...UNSUPPORTED));
 }
 
 function codeOf(error: unknown): string {

@@ -60,124 +60,120 @@ export async function changePasswords(
   io: CliIo,
 ): Promise<void> {
   const { names: requested, listedPasswords } = await requestedDevices(operands, options, io);
-  const file = await DeviceFile.open(options.out, io);
-  try {
-    if (options.useListed) requireUsablePasswords(listedPasswords, file, options);
-    const settings = await readLoginSettings(admin);
-    const earlierRows = await file.read();
-    const history = await recordHubRemovals(admin, file, earlierRows, io);
-    const earlier = byName(earlierRows);
-    const selected = options.useListed ? [...listedPasswords.keys()] : [...requested];
-    // A password that has reached its row is no longer pending, and may have been handed out.
-    const pending = byName(
-      (await file.readPending('passwd')).filter(
-        ({ username, password }) => earlier.get(username)?.password !== password,
-      ),
-    );
-    const unstartedRows = selected.flatMap((name) => (pending.has(name) ? [] : (earlier.get(name) ?? [])));
-    await barEndedPasswords(admin, file, unstartedRows, history, io);
-    const isRefused = (name: string) =>
-      options.useListed && isOutdated(name, listedPasswords.get(name)!, earlier.get(name), history);
-    const names = new Set(selected.filter((name) => !isRefused(name)));
-    const endpoint = [...names].every((name) => earlier.has(name))
-      ? undefined
-      : await findEndpoint(admin, options, io);
-    const unstarted = [...names].filter((name) => !pending.has(name));
-    const changing = await listLogins(admin, 'changing', names);
-    // The hub itself guards a deadline of `now`, which is 0.
-    if (options.oldUntil && !options.replace) rejectPartlySwitched(unstarted, changing);
-    for (const username of unstarted)
-      pending.set(username, { username, password: generateDevicePassword(settings.passwordHash) });
-    if (options.useListed)
-      for (const username of names)
-        pending.set(username, { username, password: listedPasswords.get(username)! });
-    await file.writePending('passwd', [...pending.values()]);
+  await using file = await DeviceFile.open(options.out, io);
+  if (options.useListed) requireUsablePasswords(listedPasswords, file, options);
+  const settings = await readLoginSettings(admin);
+  const earlierRows = await file.read();
+  const history = await recordHubRemovals(admin, file, earlierRows, io);
+  const earlier = byName(earlierRows);
+  const selected = options.useListed ? [...listedPasswords.keys()] : [...requested];
+  // A password that has reached its row is no longer pending, and may have been handed out.
+  const pending = byName(
+    (await file.readPending('passwd')).filter(
+      ({ username, password }) => earlier.get(username)?.password !== password,
+    ),
+  );
+  const unstartedRows = selected.flatMap((name) => (pending.has(name) ? [] : (earlier.get(name) ?? [])));
+  await barEndedPasswords(admin, file, unstartedRows, history, io);
+  const isRefused = (name: string) =>
+    options.useListed && isOutdated(name, listedPasswords.get(name)!, earlier.get(name), history);
+  const names = new Set(selected.filter((name) => !isRefused(name)));
+  const endpoint = [...names].every((name) => earlier.has(name))
+    ? undefined
+    : await findEndpoint(admin, options, io);
+  const unstarted = [...names].filter((name) => !pending.has(name));
+  const changing = await listLogins(admin, 'changing', names);
+  // The hub itself guards a deadline of `now`, which is 0.
+  if (options.oldUntil && !options.replace) rejectPartlySwitched(unstarted, changing);
+  for (const username of unstarted)
+    pending.set(username, { username, password: generateDevicePassword(settings.passwordHash) });
+  if (options.useListed)
+    for (const username of names)
+      pending.set(username, { username, password: listedPasswords.get(username)! });
+  await file.writePending('passwd', [...pending.values()]);
 
-    const due = [...names].map((name) => pending.get(name)!);
-    const request = {
-      devices: due.map(loginOf),
-      oldPasswordUntilMs: options.oldUntil,
-      replace: options.replace,
-    };
-    const outcomes = await sendDevices(admin, 'passwd', request, io, {
-      describeStop: (done) => describeStop(done, file.pendingPath('passwd'), options),
-    });
-    const changed = byName(
-      due.filter(
-        ({ username, password }) =>
-          isSuccess(outcomes.get(username)) && password !== earlier.get(username)?.password,
-      ),
+  const due = [...names].map((name) => pending.get(name)!);
+  const request = {
+    devices: due.map(loginOf),
+    oldPasswordUntilMs: options.oldUntil,
+    replace: options.replace,
+  };
+  const outcomes = await sendDevices(admin, 'passwd', request, io, {
+    describeStop: (done) => describeStop(done, file.pendingPath('passwd'), options),
+  });
+  const changed = byName(
+    due.filter(
+      ({ username, password }) =>
+        isSuccess(outcomes.get(username)) && password !== earlier.get(username)?.password,
+    ),
+  );
+  const unlisted = [...changed.keys()].filter((name) => !earlier.has(name));
+  const rows = [
+    ...earlierRows.map((row) => ({ ...row, ...changed.get(row.username) })),
+    ...unlisted.map((name) => newRow(name, changed.get(name)!.password, endpoint!, file.path)),
+  ];
+  // After an interruption, a device is `changing` because of this run's own password.
+  const wasUnused = (name: string) => outcomes.get(name) === 'changed' && changing.has(name);
+  await appendHistory(
+    file,
+    earlierRows
+      .filter(({ username }) => changed.has(username))
+      .map(({ username, password }) => ({
+        ...deadlineEvent(
+          username,
+          options.oldUntil ?? changing.get(username)?.oldPasswordUntilMs ?? undefined,
+        ),
+        event: options.oldUntil === 0 ? 'revoked' : 'replaced',
+        password,
+        ...(wasUnused(username) && { unused: true }),
+      })),
+  );
+  if (options.oldUntil !== undefined)
+    await recordDeadline(file, history, namesWith(outcomes, 'changing'), options.oldUntil);
+  if (changed.size > 0) await file.write(rows);
+  await file.writePending(
+    'passwd',
+    [...pending.values()].filter(({ username }) => !names.has(username)),
+  );
+  if (unlisted.length > 0)
+    io.err(
+      `warning: ${options.out} had no row for ${shortList(unlisted)}. Any row in another file is now outdated.\n`,
     );
-    const unlisted = [...changed.keys()].filter((name) => !earlier.has(name));
-    const rows = [
-      ...earlierRows.map((row) => ({ ...row, ...changed.get(row.username) })),
-      ...unlisted.map((name) => newRow(name, changed.get(name)!.password, endpoint!, file.path)),
-    ];
-    // After an interruption, a device is `changing` because of this run's own password.
-    const wasUnused = (name: string) => outcomes.get(name) === 'changed' && changing.has(name);
-    await appendHistory(
-      file,
-      earlierRows
-        .filter(({ username }) => changed.has(username))
-        .map(({ username, password }) => ({
-          ...deadlineEvent(
-            username,
-            options.oldUntil ?? changing.get(username)?.oldPasswordUntilMs ?? undefined,
-          ),
-          event: options.oldUntil === 0 ? 'revoked' : 'replaced',
-          password,
-          ...(wasUnused(username) && { unused: true }),
-        })),
-    );
-    if (options.oldUntil !== undefined)
-      await recordDeadline(file, history, namesWith(outcomes, 'changing'), options.oldUntil);
-    if (changed.size > 0) await file.write(rows);
-    await file.writePending(
-      'passwd',
-      [...pending.values()].filter(({ username }) => !names.has(username)),
-    );
-    if (unlisted.length > 0)
-      io.err(
-        `warning: ${options.out} had no row for ${shortList(unlisted)}. Any row in another file is now outdated.\n`,
-      );
 
-    const waiting = namesWith(outcomes, 'changing').flatMap((name) => earlier.get(name) ?? []);
-    const kept = namesWith(
-      await sendDevices(admin, 'check', { devices: waiting.map(loginOf) }, io),
-      'unchanged',
-    );
-    if (kept.length > 0)
-      io.err(`warning: kept the unused new password of ${shortList(kept)}. To discard it, use --replace.\n`);
-    for (const name of kept) outcomes.set(name, 'unchanged');
-    for (const name of changed.keys()) outcomes.set(name, 'changed');
+  const waiting = namesWith(outcomes, 'changing').flatMap((name) => earlier.get(name) ?? []);
+  const kept = namesWith(
+    await sendDevices(admin, 'check', { devices: waiting.map(loginOf) }, io),
+    'unchanged',
+  );
+  if (kept.length > 0)
+    io.err(`warning: kept the unused new password of ${shortList(kept)}. To discard it, use --replace.\n`);
+  for (const name of kept) outcomes.set(name, 'unchanged');
+  for (const name of changed.keys()) outcomes.set(name, 'changed');
 
-    const refused = selected.filter((name) => !names.has(name));
-    for (const name of refused) outcomes.set(name, 'outdated');
+  const refused = selected.filter((name) => !names.has(name));
+  for (const name of refused) outcomes.set(name, 'outdated');
 
-    const inherited = [...changing.values()].filter(
-      ({ name, oldPasswordUntilMs }) =>
-        options.oldUntil === undefined && oldPasswordUntilMs !== null && isSuccess(outcomes.get(name)),
-    );
-    if (inherited.length > 0) warnOfEarlierDeadlines(inherited, io);
+  const inherited = [...changing.values()].filter(
+    ({ name, oldPasswordUntilMs }) =>
+      options.oldUntil === undefined && oldPasswordUntilMs !== null && isSuccess(outcomes.get(name)),
+  );
+  if (inherited.length > 0) warnOfEarlierDeadlines(inherited, io);
 
-    await printRows('Passwords changed', outcomes, byName(rows), options, io);
-    if (options.output === 'table' && changed.size + kept.length > inherited.length)
-      io.out(describeOldPasswords(options.oldUntil));
-    const deadline = options.oldUntil === undefined ? '' : ' --old-until still applies to its old password.';
-    rejectSkipped(
-      outcomes,
-      {
-        'other-password':
-          'The device has no unused new password, so its current one still works. To end only old passwords, use --deadline-only. To replace the current one and lock the device out, use --replace',
-        outdated:
-          'The listed password was replaced, or a removed device had this name, so it may be stolen. To admit an earlier password, run polylog devices readmit',
-        changing: `The device has an unused new password, which is not in ${options.out}.${deadline} To discard the new one, use --replace`,
-      },
-      io,
-    );
-  } finally {
-    await file.close();
-  }
+  await printRows('Passwords changed', outcomes, byName(rows), options, io);
+  if (options.output === 'table' && changed.size + kept.length > inherited.length)
+    io.out(describeOldPasswords(options.oldUntil));
+  const deadline = options.oldUntil === undefined ? '' : ' --old-until still applies to its old password.';
+  rejectSkipped(
+    outcomes,
+    {
+      'other-password':
+        'The device has no unused new password, so its current one still works. To end only old passwords, use --deadline-only. To replace the current one and lock the device out, use --replace',
+      outdated:
+        'The listed password was replaced, or a removed device had this name, so it may be stolen. To admit an earlier password, run polylog devices readmit',
+      changing: `The device has an unused new password, which is not in ${options.out}.${deadline} To discard the new one, use --replace`,
+    },
+    io,
+  );
 }
 
 /**

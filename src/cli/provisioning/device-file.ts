@@ -113,7 +113,7 @@ export class DeviceFile {
     return this.#write(this.path, rows);
   }
 
-  close(): Promise<void> {
+  [Symbol.asyncDispose](): Promise<void> {
     return rm(`${this.path}.lock`, { force: true });
   }
 
@@ -143,8 +143,8 @@ export async function updateFile(
   update: (file: DeviceFile) => Promise<void>,
 ): Promise<void> {
   try {
-    const file = await DeviceFile.open(fileName, io);
-    await update(file).finally(() => file.close());
+    await using file = await DeviceFile.open(fileName, io);
+    await update(file);
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
     io.err(`warning: ${consequence}: ${error.message}\nCorrect that, and run the same command again.\n`);

@@ -43,90 +43,85 @@ export async function readmitDevices(
   if (since !== undefined) rejectNamesWith('--since', operands);
   const named = since === undefined ? await requestedNames(operands, options, io) : undefined;
   const undoneSinceMs = options.force ? 0 : since;
-  const file = await DeviceFile.open(out, io);
-  try {
-    file.warnOfUnfinishedChange();
-    const rows = await file.read();
-    const listed = byName(rows);
-    const history = await recordHubRemovals(admin, file, rows, io);
-    const removed = await listLogins(admin, 'removed', named);
-    // An interrupted removal, or one in the dashboard, is known only to the hub.
-    const names =
-      named ??
-      new Set([
-        ...history.lockedOutSince(since!),
-        ...[...removed.values()].flatMap(({ name, removedAtMs }) => (removedAtMs! >= since! ? name : [])),
-      ]);
-
-    const outcomes: Outcomes = new Map();
-    const plans: Readmission[] = [];
-    for (const name of names) {
-      const removedAtMs = removed.get(name)?.removedAtMs ?? undefined;
-      const planned = plan(name, listed.get(name), removedAtMs, history, options, undoneSinceMs);
-      outcomes.set(name, typeof planned === 'string' ? planned : 'unchanged');
-      if (typeof planned !== 'string') plans.push(planned);
-    }
-    // A list of the whole fleet must not bring back the leaked passwords of the devices that no longer need them.
-    const isPlainList = options.from !== undefined && !options.first && options.back === undefined;
-    const withOld = plans.flatMap(({ row, old }) => (isPlainList && old ? row : []));
-    const switched = await findSwitchedDevices(admin, withOld, io);
-    for (const name of switched) outcomes.set(name, 'switched');
-    const due = plans.filter(({ row }) => !switched.has(row.username));
-    const request = {
-      devices: due.map(({ row, old }) => ({ ...loginOf(row), oldPassword: old?.password })),
-      removedSinceMs: undoneSinceMs,
-      oldPasswordUntilMs: options.oldUntil,
-    };
-    for (const [name, outcome] of await sendDevices(admin, 'readmit', request, io))
-      outcomes.set(name, outcome);
-
-    const admitted = due.filter(({ row }) => isSuccess(outcomes.get(row.username)));
-    const returned = admitted.flatMap(({ row }) => (listed.has(row.username) ? [] : row));
-    const hasNewDeadline = ({ row: { username }, old }: Readmission) =>
-      old && outcomes.get(username) === 'changed' && history.deadlineMsOf(username) !== options.oldUntil;
-    await appendHistory(file, [
-      ...admitted.filter(hasNewDeadline).map(({ row }) => deadlineEvent(row.username, options.oldUntil)),
-      ...admitted.flatMap(({ row: { username }, barred }) =>
-        barred.map((password) => ({ event: 'readmitted' as const, username, password })),
-      ),
+  await using file = await DeviceFile.open(out, io);
+  file.warnOfUnfinishedChange();
+  const rows = await file.read();
+  const listed = byName(rows);
+  const history = await recordHubRemovals(admin, file, rows, io);
+  const removed = await listLogins(admin, 'removed', named);
+  // An interrupted removal, or one in the dashboard, is known only to the hub.
+  const names =
+    named ??
+    new Set([
+      ...history.lockedOutSince(since!),
+      ...[...removed.values()].flatMap(({ name, removedAtMs }) => (removedAtMs! >= since! ? name : [])),
     ]);
-    if (returned.length > 0) await file.write([...rows, ...returned]);
 
-    // The owner has named no device, and must be able to notice a stolen one.
-    const changedNames = [...outcomes].flatMap(([name, outcome]) => (outcome === 'changed' ? name : []));
-    if (named === undefined && changedNames.length > 0)
-      io.err(`warning: readmitted ${shortList(changedNames)}. Remove any stolen one again.\n`);
-    const heirs = admitted.flatMap(({ row: { username, password }, old }) =>
-      old && !history.ownPasswordsBefore(username, password).includes(old) ? username : [],
-    );
-    if (heirs.length > 0)
-      io.err(
-        `warning: the password admitted for ${shortList(heirs)} belongs to an earlier device with that name. If that device was stolen, run polylog devices passwd NAME --replace --old-until now.\n`,
-      );
-    if (switched.size > 0)
-      io.err(
-        `warning: skipped ${shortList([...switched])}, which have used their new password. To admit the old one anyway, name the device.\n`,
-      );
-    await printOutcomes('Devices readmitted', outcomes, options, io);
-    // A list is expected to have such devices, so they do not fail the command.
-    for (const name of switched) outcomes.set(name, 'unchanged');
-    if (options.output === 'table') io.out(describeOldPasswords(admitted, out));
-    const changed = `The hub has another password than ${out}. If the hub was restored, first run polylog devices add --restore`;
-    rejectSkipped(
-      outcomes,
-      {
-        'not-found': `The hub has no such user, or neither ${out} nor its history has the device. Name its file with --out. No file has the password of a device that was added in the dashboard. To give it a new one, run polylog devices unblock, and then polylog devices add`,
-        'no-password': `${out}${HISTORY_SUFFIX} has no such earlier password`,
-        removed:
-          'The device was removed, or that password was revoked, so it may be stolen. If it is not, name it with --force',
-        'other-password': changed,
-        changing: changed,
-      },
-      io,
-    );
-  } finally {
-    await file.close();
+  const outcomes: Outcomes = new Map();
+  const plans: Readmission[] = [];
+  for (const name of names) {
+    const removedAtMs = removed.get(name)?.removedAtMs ?? undefined;
+    const planned = plan(name, listed.get(name), removedAtMs, history, options, undoneSinceMs);
+    outcomes.set(name, typeof planned === 'string' ? planned : 'unchanged');
+    if (typeof planned !== 'string') plans.push(planned);
   }
+  // A list of the whole fleet must not bring back the leaked passwords of the devices that no longer need them.
+  const isPlainList = options.from !== undefined && !options.first && options.back === undefined;
+  const withOld = plans.flatMap(({ row, old }) => (isPlainList && old ? row : []));
+  const switched = await findSwitchedDevices(admin, withOld, io);
+  for (const name of switched) outcomes.set(name, 'switched');
+  const due = plans.filter(({ row }) => !switched.has(row.username));
+  const request = {
+    devices: due.map(({ row, old }) => ({ ...loginOf(row), oldPassword: old?.password })),
+    removedSinceMs: undoneSinceMs,
+    oldPasswordUntilMs: options.oldUntil,
+  };
+  for (const [name, outcome] of await sendDevices(admin, 'readmit', request, io)) outcomes.set(name, outcome);
+
+  const admitted = due.filter(({ row }) => isSuccess(outcomes.get(row.username)));
+  const returned = admitted.flatMap(({ row }) => (listed.has(row.username) ? [] : row));
+  const hasNewDeadline = ({ row: { username }, old }: Readmission) =>
+    old && outcomes.get(username) === 'changed' && history.deadlineMsOf(username) !== options.oldUntil;
+  await appendHistory(file, [
+    ...admitted.filter(hasNewDeadline).map(({ row }) => deadlineEvent(row.username, options.oldUntil)),
+    ...admitted.flatMap(({ row: { username }, barred }) =>
+      barred.map((password) => ({ event: 'readmitted' as const, username, password })),
+    ),
+  ]);
+  if (returned.length > 0) await file.write([...rows, ...returned]);
+
+  // The owner has named no device, and must be able to notice a stolen one.
+  const changedNames = [...outcomes].flatMap(([name, outcome]) => (outcome === 'changed' ? name : []));
+  if (named === undefined && changedNames.length > 0)
+    io.err(`warning: readmitted ${shortList(changedNames)}. Remove any stolen one again.\n`);
+  const heirs = admitted.flatMap(({ row: { username, password }, old }) =>
+    old && !history.ownPasswordsBefore(username, password).includes(old) ? username : [],
+  );
+  if (heirs.length > 0)
+    io.err(
+      `warning: the password admitted for ${shortList(heirs)} belongs to an earlier device with that name. If that device was stolen, run polylog devices passwd NAME --replace --old-until now.\n`,
+    );
+  if (switched.size > 0)
+    io.err(
+      `warning: skipped ${shortList([...switched])}, which have used their new password. To admit the old one anyway, name the device.\n`,
+    );
+  await printOutcomes('Devices readmitted', outcomes, options, io);
+  // A list is expected to have such devices, so they do not fail the command.
+  for (const name of switched) outcomes.set(name, 'unchanged');
+  if (options.output === 'table') io.out(describeOldPasswords(admitted, out));
+  const changed = `The hub has another password than ${out}. If the hub was restored, first run polylog devices add --restore`;
+  rejectSkipped(
+    outcomes,
+    {
+      'not-found': `The hub has no such user, or neither ${out} nor its history has the device. Name its file with --out. No file has the password of a device that was added in the dashboard. To give it a new one, run polylog devices unblock, and then polylog devices add`,
+      'no-password': `${out}${HISTORY_SUFFIX} has no such earlier password`,
+      removed:
+        'The device was removed, or that password was revoked, so it may be stolen. If it is not, name it with --force',
+      'other-password': changed,
+      changing: changed,
+    },
+    io,
+  );
 }
 
 function plan(

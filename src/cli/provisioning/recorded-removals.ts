@@ -38,13 +38,9 @@ export async function readRemovals(admin: AdminClient, fileName: string, io: Cli
     throw new CommandError(
       `Neither ${fileName} nor ${fileName}${HISTORY_SUFFIX} exists. Name the devices' file with --out.`,
     );
-  const file = await DeviceFile.open(fileName, io);
-  try {
-    // An unreadable file must not delay the lockouts. The caller warns of it when it deletes their rows.
-    return await recordHubRemovals(admin, file, await file.read().catch(() => []), io);
-  } finally {
-    await file.close();
-  }
+  await using file = await DeviceFile.open(fileName, io);
+  // An unreadable file must not delay the lockouts. The caller warns of it when it deletes their rows.
+  return await recordHubRemovals(admin, file, await file.read().catch(() => []), io);
 }
 
 /** Leaves out the names that the hub has since given to a device of another file, or of the dashboard. */

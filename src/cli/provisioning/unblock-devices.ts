@@ -19,34 +19,25 @@ export async function unblockDevices(
   const { out } = options;
   const names = await requestedNames(operands, options, io);
   await readLoginSettings(admin);
-  const file = DeviceFile.exists(out, io) ? await DeviceFile.open(out, io) : undefined;
-  try {
-    const rows = (await file?.read()) ?? [];
-    const history = file && (await retireRows(admin, file, rows, names, operands.length > 0, io));
-    const outcomes = await sendDevices(
-      admin,
-      'unblock',
-      { devices: [...names].map((name) => ({ name })) },
-      io,
+  await using file = DeviceFile.exists(out, io) ? await DeviceFile.open(out, io) : undefined;
+  const rows = (await file?.read()) ?? [];
+  const history = file && (await retireRows(admin, file, rows, names, operands.length > 0, io));
+  const outcomes = await sendDevices(admin, 'unblock', { devices: [...names].map((name) => ({ name })) }, io);
+  const recorded = [...names].filter((name) => isSuccess(outcomes.get(name)) && history?.removalOf(name));
+  if (file)
+    await appendHistory(
+      file,
+      recorded.map((username) => ({ event: 'unblocked', username })),
     );
-    const recorded = [...names].filter((name) => isSuccess(outcomes.get(name)) && history?.removalOf(name));
-    if (file)
-      await appendHistory(
-        file,
-        recorded.map((username) => ({ event: 'unblocked', username })),
-      );
-    await printOutcomes('Names unblocked', outcomes, options, io);
-    const unblocked = namesWith(outcomes, 'changed');
-    const listed = byName(rows);
-    const unlisted = unblocked.filter((name) => !listed.has(name) && !history?.deletedRow(name));
-    if (unlisted.length > 0)
-      io.err(
-        `warning: ${out} has no row for ${shortList(unlisted)}. If another file has one, run polylog devices unblock with the name and that file as --out, so that the old password cannot be restored.\n`,
-      );
-    rejectSkipped(outcomes, {}, io);
-  } finally {
-    await file?.close();
-  }
+  await printOutcomes('Names unblocked', outcomes, options, io);
+  const unblocked = namesWith(outcomes, 'changed');
+  const listed = byName(rows);
+  const unlisted = unblocked.filter((name) => !listed.has(name) && !history?.deletedRow(name));
+  if (unlisted.length > 0)
+    io.err(
+      `warning: ${out} has no row for ${shortList(unlisted)}. If another file has one, run polylog devices unblock with the name and that file as --out, so that the old password cannot be restored.\n`,
+    );
+  rejectSkipped(outcomes, {}, io);
 }
 
 /**

@@ -120,8 +120,8 @@ class LeaderCapture {
   readonly #pauseSeconds: Histogram;
   readonly #releasing = new AbortController();
   readonly #released: Promise<never>;
-  readonly #pauseRequested = new Latch<void>();
-  readonly #paused = new Latch<NotedLog[]>();
+  readonly #pauseRequested = Promise.withResolvers<void>();
+  readonly #paused = Promise.withResolvers<NotedLog[]>();
   readonly #openSlices: () => Promise<LogSlices>;
   #noted: readonly { readonly log: PartitionLog; readonly position: LogPosition }[] = [];
   #snapshot: StoreSnapshot | undefined;
@@ -150,7 +150,7 @@ class LeaderCapture {
 
   async prepare(kind: BackupKind, isTolerant: boolean, turn: Promise<unknown>): Promise<object> {
     this.#isTolerant = isTolerant;
-    const locked = new Latch<void>();
+    const locked = Promise.withResolvers<void>();
     const whenRequested = async (): Promise<void> => {
       locked.resolve();
       await Promise.race([this.#released, this.#pauseRequested.promise]);
@@ -276,13 +276,6 @@ async function* piecesOf(files: AsyncIterable<SnapshotFile>): AsyncGenerator<Fil
   } catch (error) {
     throw toStorageError(error, 'reading a snapshot');
   }
-}
-
-class Latch<Value> {
-  resolve!: (value: Value) => void;
-  readonly promise = new Promise<Value>((resolve) => {
-    this.resolve = resolve;
-  });
 }
 
 function toRefusal(error: unknown): Refusal {

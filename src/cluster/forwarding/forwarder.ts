@@ -583,10 +583,7 @@ export class Forwarder {
 }
 
 function pendingResult(): Pick<PendingRecords, 'result' | 'resolve'> {
-  let resolve!: PendingRecords['resolve'];
-  const result = new Promise<Result>((settle) => {
-    resolve = settle;
-  });
+  const { promise: result, resolve } = Promise.withResolvers<Result>();
   return { result, resolve };
 }
 

@@ -49,10 +49,7 @@ export class CommitWaiters {
   }
 
   #create(write: object, endOffset: number, timeoutMs: number): Promise<Result> {
-    let resolve!: Waiter['resolve'];
-    const promise = new Promise<Result>((settle) => {
-      resolve = settle;
-    });
+    const { promise, resolve } = Promise.withResolvers<Result>();
     const deadlineMs = this.#clock.monotonic() + timeoutMs;
     this.#waiters.push({ write, timeoutMs, deadlineMs, promise, endOffset, resolve });
     return promise;

@@ -141,12 +141,7 @@ class NodeReplicas implements Replicas, ReplicaOwner {
   }
 
   linkTo(leaderId: number): FollowerLink {
-    let link = this.#followerLinks.get(leaderId);
-    if (link === undefined) {
-      link = new FollowerLink(this.#host, leaderId);
-      this.#followerLinks.set(leaderId, link);
-    }
-    return link;
+    return this.#followerLinks.getOrInsertComputed(leaderId, () => new FollowerLink(this.#host, leaderId));
   }
 
   logOf(key: string): PartitionLog | undefined {

@@ -186,8 +186,7 @@ export class Coordinator {
 
   #replay(partition: number, key: Buffer, value: Buffer | null): void {
     if (this.#serving.has(partition)) return;
-    const queues = this.#replays.get(partition) ?? new Map();
-    this.#replays.set(partition, queues);
+    const queues = this.#replays.getOrInsertComputed(partition, () => new Map());
     replayRecord(queues, key, value);
   }
 

@@ -33,8 +33,7 @@ export class TopicCreators {
   charge(topic: string, creator: string | undefined, resource: Resource, amount: number): () => void {
     if (creator === undefined) return () => {};
     const charge = { creator, resource, amount };
-    const charges = this.#charges.get(topic) ?? [];
-    this.#charges.set(topic, charges);
+    const charges = this.#charges.getOrInsert(topic, []);
     charges.push(charge);
     this.#shares[resource].take(creator, amount);
     return () => this.release(topic, charge);

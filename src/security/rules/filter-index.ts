@@ -18,8 +18,7 @@ export class FilterIndex {
       let node = this.#root;
       for (const level of widestLevels(rule.name)) {
         node.children ??= new Map();
-        const child = node.children.get(level) ?? {};
-        node.children.set(level, child);
+        const child = node.children.getOrInsert(level, {});
         node = child;
       }
       node.rules ??= [];

@@ -219,8 +219,7 @@ function ownedAssignments(current: CurrentAssignment | null): readonly Assignmen
 
 function addOwnership({ owners }: ConsumerGroup, memberId: string, assignment: Assignment): void {
   for (const [topicId, partitions] of assignment) {
-    const byPartition = owners.get(topicId) ?? new Map<number, string>();
-    owners.set(topicId, byPartition);
+    const byPartition = owners.getOrInsertComputed(topicId, () => new Map<number, string>());
     for (const partition of partitions) byPartition.set(partition, memberId);
   }
 }

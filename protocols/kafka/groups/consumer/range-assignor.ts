@@ -35,9 +35,7 @@ function subscribersByTopic(members: readonly AssignedMember[]): Map<SubscribedT
     for (const subscribedTopic of member.topics) {
       const topic = topics.get(subscribedTopic.topicId) ?? subscribedTopic;
       topics.set(topic.topicId, topic);
-      const topicSubscribers = subscribers.get(topic);
-      if (topicSubscribers === undefined) subscribers.set(topic, [member]);
-      else topicSubscribers.push(member);
+      subscribers.getOrInsert(topic, []).push(member);
     }
   }
   return subscribers;

@@ -35,9 +35,7 @@ class AssignmentBuilder {
 
   add(topicId: string, partition: number): void {
     const partitions = this.#mutableAssignment();
-    const list = partitions.get(topicId);
-    if (list === undefined) partitions.set(topicId, [partition]);
-    else list.push(partition);
+    partitions.getOrInsert(topicId, []).push(partition);
     this.count++;
   }
 
@@ -93,8 +91,10 @@ function keepPrevious(builders: readonly AssignmentBuilder[], states: ReadonlyMa
   const topicIdsBySubscription = new Map<readonly SubscribedTopic[], ReadonlySet<string>>();
   for (const builder of builders) {
     const { topics, previous } = builder.member;
-    const topicIds = topicIdsBySubscription.get(topics) ?? new Set(topics.map(({ topicId }) => topicId));
-    topicIdsBySubscription.set(topics, topicIds);
+    const topicIds = topicIdsBySubscription.getOrInsertComputed(
+      topics,
+      () => new Set(topics.map(({ topicId }) => topicId)),
+    );
     const findTopicState = (topicId: string) => (topicIds.has(topicId) ? states.get(topicId) : undefined);
     const count = countIfAllFree(previous, findTopicState);
     if (count !== undefined) builder.keep(previous, count);
@@ -185,9 +185,7 @@ function assignHeterogeneous(
   for (const builder of builders) {
     subscriptions += builder.member.topics.length;
     for (const { topicId } of builder.member.topics) {
-      const list = subscribers.get(topicId);
-      if (list === undefined) subscribers.set(topicId, [builder]);
-      else list.push(builder);
+      subscribers.getOrInsert(topicId, []).push(builder);
     }
   }
   if (subscriptions > BALANCED_SUBSCRIPTIONS_MAX) {

@@ -54,9 +54,8 @@ export class Cuts {
     const previous = table.offsetOf(row);
     if (bounds === undefined || previous < 0 || previous >= bounds.highest || offset < bounds.lowest) return;
     if (this.#earlierCount === EARLIER_STATES_MAX) this.#drop();
-    const states = this.#earlier.get(row) ?? [];
+    const states = this.#earlier.getOrInsert(row, []);
     states.push({ ...currentState(table, row), replacedAt: offset });
-    this.#earlier.set(row, states);
     this.#earlierCount++;
   }
 

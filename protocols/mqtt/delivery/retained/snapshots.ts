@@ -92,9 +92,8 @@ export class RetainedSnapshots {
     }
     if (this.#replacedCount === REPLACED_ENTRIES_MAX || this.#replacedBytes > REPLACED_BYTES_MAX)
       this.#dropReplaced();
-    const states = this.#replaced.get(topic) ?? [];
+    const states = this.#replaced.getOrInsert(topic, []);
     states.push({ entry: topic.entry, version: topic.version });
-    this.#replaced.set(topic, states);
     this.#replacedCount++;
     this.#replacedBytes += heldBytesOf(topic);
   }

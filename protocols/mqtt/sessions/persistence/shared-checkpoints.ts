@@ -85,9 +85,7 @@ export class SharedCheckpoints {
   }
 
   #getOrCreate(id: string): Checkpoint {
-    const checkpoint = this.#byId.get(id) ?? { id, offset: -1, references: 0, pending: undefined };
-    this.#byId.set(id, checkpoint);
-    return checkpoint;
+    return this.#byId.getOrInsertComputed(id, () => ({ id, offset: -1, references: 0, pending: undefined }));
   }
 
   #count(checkpoint: Checkpoint, change: number): void {

@@ -168,10 +168,7 @@ export class Reservations {
     const leaseMs = Math.ceil((firstStamp - arrivals.latest) / STAMPS_PER_MS) + LOCK_LEASE_MS;
     for (const { key } of partitions) {
       const handle = this.#find(key)!;
-      let resolve!: () => void;
-      const ended = new Promise<void>((settle) => {
-        resolve = settle;
-      });
+      const { promise: ended, resolve } = Promise.withResolvers<void>();
       const lease = clock.setTimer(leaseMs, () => {
         counters.orderTimeouts++;
         this.release(nodeId, { lockId });

@@ -32,9 +32,7 @@ export function messageTypesOf(registry: FileRegistry): Map<string, MessageType>
   const descriptors = [...registry].filter((type) => type.kind === 'message');
   const types = new Map<string, MessageType>();
   const typeOf = ({ typeName: name }: DescMessage): MessageType => {
-    const type = types.get(name) ?? { name, fields: new Map(), required: [] };
-    types.set(name, type);
-    return type;
+    return types.getOrInsertComputed(name, () => ({ name, fields: new Map(), required: [] }));
   };
   const enums = new Map<DescEnum, Field['enum']>();
   const namesOf = (type: DescEnum): Field['enum'] => {

@@ -109,9 +109,7 @@ class Printer {
     for (const field of canSort ? message.field.toSorted(byNumber) : message.field) {
       const oneof =
         has(field, 'oneofIndex') && !field.proto3Optional ? message.oneofDecl[field.oneofIndex] : undefined;
-      const fields = members.get(oneof ?? field) ?? [];
-      members.set(oneof ?? field, fields);
-      fields.push(field);
+      members.getOrInsert(oneof ?? field, []).push(field);
     }
     const memberLines = [...members].flatMap(([member, fields]) => {
       const first = fields.find((field) => implied.has(field));
