@@ -5,8 +5,9 @@ import { beforeAll, expect, onTestFinished, test } from 'vitest';
 import { FEATURE_LEVEL } from '../../protocols/cluster/feature-level.ts';
 import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
 import { until } from '../helpers/wait.ts';
+import { CUSTOMER_CONFIG, checkCustomerData, writeCustomerData } from '../release/customer-data.ts';
 import { checkFeatureData, checkStoredFeatures, writeFeatureData } from '../release/feature-data.ts';
-import { checkFleetData, checkStoredFleet, FLEET_CONFIG, writeFleetData } from '../release/fleet-data.ts';
+import { checkFleetData, checkStoredFleet, writeFleetData } from '../release/fleet-data.ts';
 import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
 import { checkSecuredData, writeSecuredData } from '../release/secured-data.ts';
 import {
@@ -22,7 +23,7 @@ import { checkPlacedRoutes, createPlacedResources } from './placed-routes.ts';
 import { awaitProgress, HUB_CONFIG } from './rounds/rounds.ts';
 
 /** The placed admin operations that the last release lacks. */
-const NEW_OPERATIONS: string[] = ['listSinkGivenUp'];
+const NEW_OPERATIONS: string[] = [];
 /** The cases are CPU-bound, so their time follows the machine's speed. */
 const TIMEOUT_MS = 600_000;
 
@@ -83,12 +84,13 @@ test.each(CLUSTER_MODES)(
     const endpoint = await SinkEndpoint.start();
     endpoint.answer = () => 503;
     onTestFinished(() => endpoint.close());
-    const cluster = await createFeatureCluster(mode, endpoint.url, released, FLEET_CONFIG);
+    const cluster = await createFeatureCluster(mode, endpoint.url, released, CUSTOMER_CONFIG);
     onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
     const hubs = cluster.hubs.map(addressesOf);
     await cluster.hubs[0]!.command('cluster', 'init');
     await settleLeaders(cluster);
     await writeFleetData(hubs[0]!, () => restartCluster(cluster));
+    await writeCustomerData(hubs[0]!);
     await writeFeatureData(hubs[0]!, endpoint, 5);
     const token = await writeSecuredData(hubs[0]!);
     for (const hub of cluster.hubs) {
@@ -104,5 +106,6 @@ test.each(CLUSTER_MODES)(
     await checkSecuredData(hubs[1]!, token);
     await checkFeatureData(hubs[1]!, endpoint);
     await checkFleetData(hubs[1]!, { isCluster: true });
+    await checkCustomerData(hubs[1]!);
   },
 );

@@ -85,6 +85,8 @@ describe.each([
   { release: '02658e27', shutdown: 'clean-stop', starts: 2 },
   { release: '9824508f', shutdown: 'killed', starts: 1 },
   { release: '9824508f', shutdown: 'clean-stop', starts: 2 },
+  { release: '9c126212', shutdown: 'killed', starts: 1 },
+  { release: '9c126212', shutdown: 'clean-stop', starts: 2 },
 ] as const)('data of release $release: $shutdown, start $starts', ({ release, shutdown, starts }) => {
   let directory: ReturnType<typeof temporaryDirectory>;
 

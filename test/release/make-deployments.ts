@@ -8,9 +8,10 @@ import { settleLeaders } from '../cluster/harness/settle-leaders.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { mergeToml } from '../helpers/merge-toml.ts';
 import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
+import { CUSTOMER_CONFIG, writeCustomerData } from './customer-data.ts';
 import { packFixture } from './data-archive.ts';
 import { featureConfig, POOL_VOLUME, writeFeatureData } from './feature-data.ts';
-import { FLEET_CONFIG, writeFleetData } from './fleet-data.ts';
+import { writeFleetData } from './fleet-data.ts';
 import { releasedProgram } from './released-program.ts';
 import { awaitRestorePoint, backupTargetIn } from './restore-points.ts';
 import { ADMIN_LOGIN, writeSecuredData } from './secured-data.ts';
@@ -38,7 +39,7 @@ function pack(name: string, token: string): void {
 
 const directory = join(scratch.path, 'secured');
 const backupTarget = backupTargetIn(directory);
-const config = mergeToml(featureConfig(endpoint.url, directory), FLEET_CONFIG, backupTarget.toml);
+const config = mergeToml(featureConfig(endpoint.url, directory), CUSTOMER_CONFIG, backupTarget.toml);
 mkdirSync(join(directory, POOL_VOLUME), { recursive: true });
 backupTarget.create();
 let node = await startSecuredNode(program, directory, config);
@@ -47,6 +48,7 @@ await writeFleetData(node.addresses, async () => {
   node = await startSecuredNode(program, directory, config);
   return node.addresses;
 });
+await writeCustomerData(node.addresses);
 await writeFeatureData(node.addresses, endpoint, SHORT_DELAY_SECONDS);
 const token = await writeSecuredData(node.addresses);
 await awaitRestorePoint(node.addresses);
@@ -68,10 +70,11 @@ await restarted.kill();
 pack('backup', token);
 
 for (const mode of CLUSTER_MODES) {
-  const cluster = await createFeatureCluster(mode, endpoint.url, program, FLEET_CONFIG);
+  const cluster = await createFeatureCluster(mode, endpoint.url, program, CUSTOMER_CONFIG);
   await cluster.hubs[0]!.command('cluster', 'init');
   await settleLeaders(cluster);
   await writeFleetData(addressesOf(cluster.hubs[0]!), () => restartCluster(cluster));
+  await writeCustomerData(addressesOf(cluster.hubs[0]!));
   await writeFeatureData(addressesOf(cluster.hubs[0]!), endpoint, SHORT_DELAY_SECONDS);
   const clusterToken = await writeSecuredData(addressesOf(cluster.hubs[0]!));
   await Promise.all(cluster.hubs.map((hub) => hub.stop('SIGTERM')));

@@ -3,9 +3,7 @@ import { join } from 'node:path';
 import { run } from '../helpers/child.ts';
 import { cacheDirectory, ensureCached } from '../interop/cache.ts';
 
-export const LAST_RELEASE = '9824508f';
-/** Version 0.8.0, which has neither kept commands nor the other features of cluster level 9. */
-export const LEVEL_8_RELEASE = '36d686c2';
+export const LAST_RELEASE = '9c126212';
 
 const REPOSITORY = join(import.meta.dirname, '..', '..');
 const BUILD_TIMEOUT_MS = 600_000;

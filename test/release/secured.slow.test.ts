@@ -7,6 +7,7 @@ import { run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { mergeToml } from '../helpers/merge-toml.ts';
 import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
+import { checkCustomerData } from './customer-data.ts';
 import { unpackFixture } from './data-archive.ts';
 import { checkFeatureData, featureConfig, POOL_VOLUME } from './feature-data.ts';
 import { checkFleetData, FLEET_CONFIG } from './fleet-data.ts';
@@ -88,14 +89,28 @@ test.each(FIXTURES)(
   },
 );
 
-describe.each(['20cf921e', '94673f31', '33eefbcc', 'cc2b5241', '36d686c2', '02658e27', '9824508f'])(
+describe.each([
+  '20cf921e',
+  '94673f31',
+  '33eefbcc',
+  'cc2b5241',
+  '36d686c2',
+  '02658e27',
+  '9824508f',
+  '9c126212',
+])(
   'release %s also keeps merged segments, last values, backlogs, messages in flight and wills',
   (release) => {
+    async function checkFleet(hub: Addresses, isArchive = false): Promise<void> {
+      await checkFleetData(hub);
+      if (release === '9c126212') await checkCustomerData(hub, { isArchive });
+    }
+
     test('in a killed node, which goes on writing to its backup target', async () => {
       const { path, token } = unpack(release, 'secured');
       const target = backupTargetIn(path);
       await checkNode(path, token, FLEET_CONFIG + target.toml, async (hub) => {
-        await checkFleetData(hub);
+        await checkFleet(hub);
         await awaitRestorePoint(hub);
       });
       await polylog('backups', 'verify', ...target.commandArguments);
@@ -104,13 +119,13 @@ describe.each(['20cf921e', '94673f31', '33eefbcc', 'cc2b5241', '36d686c2', '0265
     test('in a backup archive', async () => {
       const { path, token } = unpack(release, 'backup');
       await restore(path, join(path, 'hub.tar'));
-      await checkNode(path, token, FLEET_CONFIG, checkFleetData);
+      await checkNode(path, token, FLEET_CONFIG, (hub) => checkFleet(hub, true));
     });
 
     test('in an encrypted restore point', async () => {
       const { path, token } = unpack(release, 'secured');
       await restore(path, ...backupTargetIn(path).commandArguments);
-      await checkNode(path, token, FLEET_CONFIG, checkFleetData);
+      await checkNode(path, token, FLEET_CONFIG, checkFleet);
     });
   },
 );
