@@ -50,13 +50,14 @@ function AddForm({ onClose }: { onClose(): void }) {
   async function add() {
     if (leftovers !== undefined && choice === '')
       throw new FieldError('leftovers', 'Choose which device gets this name.');
-    const response = await send<DeviceResults>('POST', 'device-logins:add', {
+    const {
+      results: [result],
+    } = await send<DeviceResults>('POST', 'device-logins:add', {
       devices: [{ name: name.trim() }],
       ...(choice !== '' && { leftovers: choice }),
     });
-    const result = response.results[0]!;
-    const { outcome } = result;
-    if (outcome === 'has-leftovers') return setLeftovers(result.leftovers);
+    const { outcome } = result!;
+    if (outcome === 'has-leftovers') return setLeftovers(result!.leftovers);
     if (outcome !== 'changed')
       throw new FieldError('name', REFUSALS[outcome] ?? `The device was not added: ${outcome}.`);
     setAdded(result);
