@@ -1,6 +1,7 @@
 // A customer owns devices. A user belongs to the customer whose name precedes the first slash of the user name.
 
-import type { Principal } from '../port/index.ts';
+import { allowsFeature } from '../cluster/feature-level.ts';
+import type { Hub, Principal } from '../port/index.ts';
 
 /** A whole level of an `mqtt` allow rule, which matches any device of the caller's customer. */
 export const DEVICE_LEVEL = '{device}';
@@ -25,4 +26,31 @@ export function customerOfUser({ name, loginRules }: Principal): string | undefi
 export function belongsTo({ name, loginRules }: Principal, customer: string | undefined): boolean {
   if (customer === undefined || loginRules !== undefined) return false;
   return name[customer.length] === '/' && name.startsWith(customer);
+}
+
+/** The customer that qualifies the principal's client IDs and share names. An added device is known by its name alone. */
+export function qualifyingCustomer(hub: Hub, principal: Principal): string | undefined {
+  const customer = customerOfUser(principal);
+  if (customer === undefined || hub.users.devices.added.has(principal.name)) return undefined;
+  return allowsFeature(hub.cluster, 'customer-names') ? customer : undefined;
+}
+
+/**
+ * Returns a customer's client ID or share name as the hub knows it, such as `~acme~node-red`. The prefix is
+ * valid in a topic level, a URL and a shell word. A user name can have a tilde before its slash, so that is escaped.
+ */
+export function qualify(customer: string, name: string): string {
+  return `~${customer.replaceAll('%', '%25').replaceAll('~', '%7E')}~${name}`;
+}
+
+const QUALIFIER = /^~[^~/]+~/;
+
+/** A name of this form is reserved for its customer. */
+export function isQualified(name: string): boolean {
+  return QUALIFIER.test(name);
+}
+
+/** Returns the name that the client chose. */
+export function unqualify(name: string): string {
+  return name.replace(QUALIFIER, '');
 }

@@ -10,7 +10,12 @@ export const FEATURE_LEVEL = 11;
 export const FEATURE_LEVEL_MIN = 10;
 
 /** The level that each later feature needs, with a comment on what an older node would do. */
-export const FEATURE_LEVELS = {} as const satisfies Record<string, typeof FEATURE_LEVEL>;
+export const FEATURE_LEVELS = {
+  /** An older node would give a customer's client a second session under its unqualified ID, and another shared group. */
+  'customer-names': 11,
+  /** An older coordinator would neither open nor cancel a device's deferred queue. */
+  'deferred-queues': 11,
+} as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;
 

@@ -8,6 +8,7 @@ import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Hub } from '../port/index.ts';
 import type { MqttCounters } from './counters.ts';
 import type { Dispatchers } from './delivery/dispatch/dispatchers.ts';
+import type { DeferredQueues } from './delivery/durable/device-queues.ts';
 import type { EndedSessions } from './delivery/durable/ended-sessions.ts';
 import type { LastValues } from './delivery/last/last-values.ts';
 import type { PublishOrder } from './delivery/order/publish-order.ts';
@@ -64,6 +65,7 @@ export interface Context {
   readonly outcomes: Outcomes;
   readonly addresses: AddressWatch;
   readonly ended: EndedSessions;
+  readonly deferredQueues: DeferredQueues;
   readonly directory: DeviceDirectory;
   readonly retained: RetainedMessages;
   readonly lastValues: LastValues;

@@ -404,6 +404,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     });
     const oversized = new RecentClients<number>(hub.clock);
     const expiredByDefault = new RecentClients(hub.clock);
+    const commands = new StoredQueues({ ...commandLog, dispatchers, ended, oversized, expiredByDefault });
     let shared: Shares | undefined;
     const sessions = await openSessions(willContext, {
       onEnded: (clientId) => {
@@ -412,7 +413,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       },
       onProgress: () => this.#onStopProgress?.(),
       ended,
-      commands: new StoredQueues({ ...commandLog, dispatchers, ended, oversized, expiredByDefault }),
+      commands,
       forgetRetained: (clientId) => void retained.pending.take(clientId),
       hub,
       clients,
@@ -460,6 +461,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       oversized,
       addresses: new AddressWatch(hub, outcomes),
       expiredByDefault,
+      deferredQueues: commands.deferred,
       forecasts,
       inputLosses: new InputLosses(hub.clock),
       slowPackets: new SlowPackets(hub.clock, options.inputBytesTotalMax),

@@ -3,6 +3,7 @@ import { mappingOf } from '../../mapping/hub-mapping.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
 import type { Cancellation } from '../../port/index.ts';
 import type { Context } from '../client.ts';
+import { receivesCommands } from '../fleet/commands/deferred-queues.ts';
 import { FILTERS_MAX } from './device-deliveries.ts';
 
 export async function cancelForDevice(context: Context, clientId: string): Promise<Cancellation> {
@@ -21,6 +22,9 @@ async function isConnectedAndIdle(
   if (session === undefined || others.length > 0 || replies.includes(undefined)) return false;
   if (session.inFlight?.length !== 0 || session.held?.length || session.subscriptions.length > FILTERS_MAX)
     return false;
+  // Another user's connection says nothing about the device's deferred queue.
+  const isForeign = hub.users.devices.added.has(clientId) && session.owner?.name !== clientId;
+  if (isForeign && !receivesCommands(hub, clientId, session.owner, session.subscriptions)) return false;
   const subscriptions = session.subscriptions.filter(({ filter }) => !isShared(filter));
   const scope = mappingOf(hub).scopes.of(subscriptions.map(({ filter }) => filter));
   const stale = (await hub.cluster.multiNode?.dataPlane.refreshScope(scope)) ?? [];

@@ -1,6 +1,6 @@
 // Sessions as the rest of the front end sees them, on a single node (server/standalone/) or in a cluster (server/cluster/sessions/).
 
-import type { AppendRejected, Cancellation } from '../../port/index.ts';
+import type { AppendRejected, Cancellation, Principal } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { EndedSessions } from '../delivery/durable/ended-sessions.ts';
 import type { RestoreOptions } from '../delivery/durable/restore-session.ts';
@@ -51,6 +51,8 @@ export interface Sessions {
    * It first waits for the final state of a connection that has just closed on this node.
    */
   peek(clientId: string): Promise<SessionContents | undefined>;
+  /** Undefined if the client ID has neither a session nor a connection. @throws MqttError if that is unknown */
+  useOf(clientId: string): Promise<ClientIdUse | undefined>;
   /** Disconnects and deletes any session. Returns false if there is none. */
   terminate(clientId: string): Promise<boolean | AppendRejected>;
   /** Disconnects any client, and drops its session's messages. Rejects if the session cannot be read. */
@@ -61,6 +63,11 @@ export interface Sessions {
   onUserDeleted(users?: readonly string[]): void;
   /** Finishes the pending writes. Call after all clients have disconnected. */
   close(): Promise<void>;
+}
+
+export interface ClientIdUse {
+  /** Undefined if the session was stored while security was disabled. */
+  readonly owner: Principal | undefined;
 }
 
 /** The caller must restore or release the attachment, because later CONNECTs with its client ID may wait for that. */

@@ -2,6 +2,7 @@
 
 import { isIP } from 'node:net';
 import * as z from 'zod';
+import { qualify, qualifyingCustomer } from '../../../protocols/access/customers.ts';
 import { createRuleCheck } from '../../../protocols/access/new-rules.ts';
 import type { AccessDecision, AccessRuleView, Hub, Principal } from '../../../protocols/port/index.ts';
 import { RULE_OPERATIONS } from '../../config/definitions/access-rule.ts';
@@ -161,12 +162,14 @@ export function ruleRoutes(server: HttpServer, { hub }: AdminTarget): void {
       response: { 200: decisionSchema, ...errorResponses },
     },
     handler: ({ principal, body }) => {
-      const subject = {
+      const user = {
         name: body.user,
         listener: principal.listener,
         remoteAddress: body.from ?? principal.remoteAddress,
-        ...(body.clientId === undefined ? {} : { clientId: body.clientId }),
       };
+      const customer = qualifyingCustomer(hub, user);
+      const clientId = customer && body.clientId ? qualify(customer, body.clientId) : body.clientId;
+      const subject = clientId === undefined ? user : { ...user, clientId };
       const decision = hub.rules.explain(subject, body.operation, body.kind, body.name);
       const writesTopic = decision.allowed && body.kind === 'topic' && body.operation === 'write';
       const { allowed, reason, rule } = writesTopic

@@ -9,17 +9,46 @@ import type { StoredInFlight } from '../../sessions/state-records/delivery-recor
 import { HELD_MAX } from '../../sessions/state-records/held-record.ts';
 import { type LogPosition, mergePositions } from '../../sessions/state-records/log-positions.ts';
 import { toLogPosition } from '../../sessions/state-records/position-snapshot.ts';
+import type { DeviceQueues } from './device-queues.ts';
 import type { EndedSessions } from './ended-sessions.ts';
 
 /** Beyond any log, so that a cancelled exchange does not show its record as acknowledged. */
 const NO_OFFSET = 2 ** 48 - 1;
 
+interface CancelOptions {
+  readonly hub: Hub;
+  readonly ended: EndedSessions;
+  readonly commands: DeviceQueues;
+}
+
+type Write = (changes: SessionChanges) => Promise<AppendRejected | undefined>;
+
+export function hasQueue(store: SessionStore, clientId: string): boolean {
+  return store.index.has(clientId) || store.deferredStarts.has(clientId);
+}
+
 /** Call within the session's queue of operations. Rejects if the session cannot be read. */
 export async function cancelMessages(
-  { hub, ended }: { readonly hub: Hub; readonly ended: EndedSessions },
+  options: CancelOptions,
   store: SessionStore,
   clientId: string,
-  write: (changes: SessionChanges) => Promise<AppendRejected | undefined>,
+  write: Write,
+): Promise<Cancellation> {
+  const deferred = await options.commands.deferred.drop(store, clientId, 'cancelled');
+  if (deferred === undefined) return cancelSession(options, store, clientId, write);
+  if (typeof deferred === 'string') return { refused: 'unavailable', message: deferred };
+  const failure = await write(deferred.changes);
+  if (failure !== undefined) return { refused: 'unavailable', message: failure.message };
+  const result = await cancelSession(options, store, clientId, write);
+  if (result.refused === 'no-session') return { cancelled: deferred.count, alreadySent: 0 };
+  return result.refused === undefined ? { ...result, cancelled: result.cancelled + deferred.count } : result;
+}
+
+async function cancelSession(
+  { hub, ended }: CancelOptions,
+  store: SessionStore,
+  clientId: string,
+  write: Write,
 ): Promise<Cancellation> {
   const { delivery, ended: unsubscribed = [] } = (await store.readForUpdate(clientId)) ?? {};
   const backlog = await ended.readBacklog(store, clientId);

@@ -2,6 +2,7 @@
 import type { Principal } from '../../../port/index.ts';
 import type { Session } from '../../sessions/live/session.ts';
 import type { SessionLimits } from '../../sessions/persistence/session-limits.ts';
+import type { ConnectFields } from '../../sessions/persistence/session-rules.ts';
 import type {
   SessionChanges,
   SessionStore,
@@ -9,7 +10,31 @@ import type {
 } from '../../sessions/persistence/session-store.ts';
 import type { EndReason } from './ended-sessions.ts';
 
+/** See fleet/commands/deferred-queues.ts. Call within the client ID's queue of operations, while it has no connection. */
+export interface DeferredQueues {
+  /**
+   * Creates the connecting device's queue if it was deferred. Another user's session is either extended or ended.
+   * @throws MqttError
+   */
+  open(
+    store: SessionStore,
+    request: ConnectFields,
+    endSession: () => Promise<void>,
+    write: (changes: SessionChanges) => Promise<void>,
+  ): Promise<void>;
+  /**
+   * Drops the commands, and returns the changes that start the queue after them. Returns undefined if there is no such
+   * queue, or else why they must stay.
+   */
+  drop(
+    store: SessionStore,
+    name: string,
+    reason: 'cancelled' | 'session-deleted',
+  ): Promise<{ readonly count: number; readonly changes: SessionChanges } | string | undefined>;
+}
+
 export interface DeviceQueues {
+  readonly deferred: DeferredQueues;
   /** Returns undefined if MQTT's own rules are all that the restored session needs. */
   attach(session: Session, stored: StoredRecords): Session['commands'];
   /**

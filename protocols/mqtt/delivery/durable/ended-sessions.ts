@@ -37,6 +37,7 @@ const SCANS_MAX = 256;
 const BACKGROUND_SCANS_MAX = 1024;
 /** Sessions outlast an unreadable partition for this long, which covers a failover. Damage must not lock devices out. */
 const UNREADABLE_WAIT_MS = 30_000;
+const RECEIPTS_UNWRITTEN = 'The receipts of the session cannot be written';
 
 /** The messages that a session gives up. */
 export interface Backlog {
@@ -146,6 +147,16 @@ export class EndedSessions {
     const problem = this.#obstacleOf(await this.#dropAll(scan, 'all'), entry, clientId);
     if (problem === undefined) this.#options.devices.noteDropped(clientId, scan.client.dropped);
     return problem ?? { cancelled: scan.waitingCount, retained };
+  }
+
+  /** Drops the commands of a device that has no session yet. Returns their number, or else why they must stay. */
+  async dropDeferred(name: string, queue: Queue, reason: DropReason): Promise<number | string> {
+    const backlog = { queue, unacknowledged: [], replayEnds: undefined, isCurrent: true };
+    const scan = this.#createScan(name, { name, listener: '', remoteAddress: '' }, reason, () => backlog);
+    const failure = await this.#dropAll(scan, 'all');
+    if (failure === 'unwritten') return RECEIPTS_UNWRITTEN;
+    if (failure === 'unreadable') this.#options.hub.log.error('mqtt-receipts-lost', { clientId: name });
+    return scan.waitingCount;
   }
 
   /** The number of commands that {@link dropCancelled} would spare. */
@@ -276,7 +287,7 @@ export class EndedSessions {
 
   /** Returns why the session must keep its messages after this scan, if so. */
   #obstacleOf(failure: ScanFailure | undefined, entry: IndexEntry, clientId: string): string | undefined {
-    if (failure === 'unwritten') return 'The receipts of the session cannot be written';
+    if (failure === 'unwritten') return RECEIPTS_UNWRITTEN;
     if (failure === undefined) {
       this.#failures.delete(entry);
       return undefined;

@@ -12,6 +12,7 @@ import type { Outcomes } from '../../sessions/outcomes/outcomes.ts';
 import type { CursorChange } from '../../sessions/state-records/cursor-changes.ts';
 import { CursorChanges } from '../../sessions/state-records/cursor-changes.ts';
 import { isEpochStart } from '../../sessions/state-records/epoch-starts.ts';
+import { filterOfGroup, groupKeyOf } from '../../sessions/state-records/group-key.ts';
 import type { LogPosition } from '../../sessions/state-records/log-positions.ts';
 import { decodePositions, encodePositions } from '../../sessions/state-records/log-positions.ts';
 import type { GroupRecords } from '../../sessions/state-records/share-record.ts';
@@ -71,11 +72,11 @@ interface GroupState {
 export class SharedGroups {
   readonly names: ShareNames;
   readonly #options: SharedGroupsOptions;
-  /** Keyed by the full `$share/…` filter. */
+  /** By group key; see sessions/state-records/group-key.ts. */
   readonly #states = new Map<string, GroupState>();
   readonly #groups = new Map<string, SharedGroup>();
   readonly #writes = new Set<Promise<unknown>>();
-  readonly #dirtyFilters = new Set<string>();
+  readonly #dirtyKeys = new Set<string>();
   /** If so, every group is stored, because clean members outlive their coordinator too. */
   readonly #isClustered: boolean;
   #timer: Timer | undefined;
@@ -89,12 +90,12 @@ export class SharedGroups {
     this.#stopListening = options.hub.access.onChange(() => {
       for (const group of this.#groups.values()) group.readersChanged();
     });
-    for (const [filter, { group, cursors: base }] of options.records.take()) {
+    for (const [key, { group, cursors: base }] of options.records.take()) {
       // Compaction can leave a cursor record without its group record.
       if (group === undefined) continue;
       try {
         const storedGroup = decodeGroup(group, base);
-        this.#states.set(filter, {
+        this.#states.set(key, {
           encodedCursors: encodePositions(storedGroup.cursors),
           baseId: storedGroup.base?.id,
           overrides: storedGroup.overrides,
@@ -105,39 +106,60 @@ export class SharedGroups {
           owner: undefined,
         });
         options.groupsByOwner.take(undefined);
-        for (const clientId of storedGroup.memberIds) this.adopt(filter, options.ownerOf(clientId)?.name);
-        if (this.#isClustered) this.awaitRejoin(filter);
+        for (const clientId of storedGroup.memberIds) this.adopt(key, options.ownerOf(clientId)?.name);
+        if (this.#isClustered) this.awaitRejoin(key);
       } catch (error) {
-        options.hub.log.error('mqtt-shared-unreadable', { filter, error });
+        options.hub.log.error('mqtt-shared-unreadable', { filter: key, error });
       }
     }
   }
 
+  /** The key of the group that the principal joins with this filter. */
+  keyOf(filter: string, principal: Principal): string {
+    return groupKeyOf(this.#options.hub, filter, principal);
+  }
+
+  /**
+   * Moves a customer's member out of a group that it joined under release 0.11.0, where all users shared it. The
+   * customer's own group starts with that group's backlog. Does nothing for any other member.
+   */
+  separate(filter: string, clientId: string, principal: Principal): void {
+    const key = this.keyOf(filter, principal);
+    const common = this.#states.get(filter);
+    if (key === filter || filterOfGroup(filter) !== filter || !common?.memberIds.has(clientId)) return;
+    const state = this.#states.get(key) ?? this.#copy(filter, key);
+    this.adopt(key, principal.name);
+    state.memberIds.add(clientId);
+    // Both groups are in one state partition, so a crash cannot keep only the second write.
+    void this.#write(key);
+    this.remove(filter, clientId);
+  }
+
   /** Whether creating this group would exceed the user's share of the group limit. */
-  isFull(filter: string, owner: Owner): boolean {
+  isFull(key: string, owner: Owner): boolean {
     const { groupsByOwner, groupsMax } = this.#options;
     const held = owner === undefined ? undefined : groupsByOwner.heldBy(owner);
-    return !this.#states.has(filter) && shareRefusal(groupsMax(), groupsByOwner.total, held, 1) !== undefined;
+    return !this.#states.has(key) && shareRefusal(groupsMax(), groupsByOwner.total, held, 1) !== undefined;
   }
 
   /** Counts a group that has no owner towards a member's user. */
-  adopt(filter: string, owner: Owner): void {
-    const state = this.#states.get(filter);
+  adopt(key: string, owner: Owner): void {
+    const state = this.#states.get(key);
     if (state === undefined || state.owner !== undefined) return;
     state.owner = owner;
     this.#options.groupsByOwner.release(undefined);
     this.#options.groupsByOwner.take(owner);
   }
 
-  has(filter: string): boolean {
-    return this.#states.has(filter);
+  has(key: string): boolean {
+    return this.#states.has(key);
   }
 
   /** The groups of which the client's persistent session is a member. */
-  filtersOf(clientId: string): string[] {
-    const filters: string[] = [];
-    for (const [filter, { memberIds }] of this.#states) if (memberIds.has(clientId)) filters.push(filter);
-    return filters;
+  keysOf(clientId: string): string[] {
+    const keys: string[] = [];
+    for (const [key, { memberIds }] of this.#states) if (memberIds.has(clientId)) keys.push(key);
+    return keys;
   }
 
   persistentMemberIds(): Set<string> {
@@ -146,68 +168,77 @@ export class SharedGroups {
 
   /** Creates the group at the log end if needed. Returns a promise if it must be stored before SUBACK. */
   prepare(
-    filter: string,
+    key: string,
     clientId: string,
     isPersistent: boolean,
     owner: Owner,
   ): undefined | Promise<undefined | AppendRejected> {
-    const state = this.#states.get(filter) ?? this.#create(filter);
-    this.adopt(filter, owner);
+    const state = this.#states.get(key) ?? this.#create(key);
+    this.adopt(key, owner);
     const isAdded = isPersistent && !state.memberIds.has(clientId);
     if (isAdded) state.memberIds.add(clientId);
-    return isAdded || this.#isClustered ? this.#write(filter) : undefined;
+    return isAdded || this.#isClustered ? this.#write(key) : undefined;
   }
 
-  activate(filter: string): SharedGroup {
-    const group = this.#groups.get(filter);
+  activate(key: string): SharedGroup {
+    const group = this.#groups.get(key);
     assert(group?.memberCount !== 0, 'a member joins a group in the step that activates it');
-    return group ?? this.#open(filter);
+    return group ?? this.#open(key);
   }
 
   /** Removes a connected member. A persistent one remains an offline member. */
-  disconnect(filter: string, member: GroupMember): void {
-    this.#groups.get(filter)?.leave(member);
-    this.#releaseIfIdle(filter);
+  disconnect(key: string, member: GroupMember): void {
+    this.#groups.get(key)?.leave(member);
+    this.#releaseIfIdle(key);
   }
 
   /** Removes a member that has unsubscribed, was rejected or whose session has ended. */
-  remove(filter: string, clientId: string, member?: GroupMember): void {
-    const state = this.#states.get(filter);
+  remove(key: string, clientId: string, member?: GroupMember): void {
+    const state = this.#states.get(key);
     if (state === undefined) return;
     state.memberIds.delete(clientId);
-    if (member !== undefined) this.#groups.get(filter)?.leave(member);
-    this.#onMembersRemoved(filter, state);
+    if (member !== undefined) this.#groups.get(key)?.leave(member);
+    this.#onMembersRemoved(key, state);
+  }
+
+  /** Calls {@link separate} for each persistent member whose owner is known. */
+  separateAll(): void {
+    for (const [key, { memberIds }] of this.#states)
+      for (const clientId of memberIds) {
+        const owner = this.#options.ownerOf(clientId);
+        if (owner !== undefined) this.separate(key, clientId, owner);
+      }
   }
 
   /** Removes the persistent members whose session has ended, with one write per group. */
   removeEnded(hasEnded: (clientId: string) => boolean): void {
-    for (const [filter, state] of this.#states) {
+    for (const [key, state] of this.#states) {
       const ended = [...state.memberIds].filter(hasEnded);
       for (const clientId of ended) state.memberIds.delete(clientId);
-      if (ended.length > 0) this.#onMembersRemoved(filter, state);
+      if (ended.length > 0) this.#onMembersRemoved(key, state);
     }
   }
 
-  #onMembersRemoved(filter: string, state: GroupState): void {
-    this.#releaseIfIdle(filter);
-    if (state.isStored) this.#write(filter);
+  #onMembersRemoved(key: string, state: GroupState): void {
+    this.#releaseIfIdle(key);
+    if (state.isStored) this.#write(key);
     // The group may hold messages that only a removed member could read.
-    this.readersChanged(filter);
+    this.readersChanged(key);
   }
 
-  readersChanged(filter: string): void {
-    this.#groups.get(filter)?.readersChanged();
+  readersChanged(key: string): void {
+    this.#groups.get(key)?.readersChanged();
   }
 
   /** Keeps the group, and the messages that no connected member may read, for {@link REJOIN_WAIT_MS}. */
-  awaitRejoin(filter: string): void {
-    const state = this.#states.get(filter);
+  awaitRejoin(key: string): void {
+    const state = this.#states.get(key);
     if (state === undefined) return;
     state.rejoinTimer?.cancel();
     state.rejoinTimer = this.#options.hub.clock.setTimer(REJOIN_WAIT_MS, () => {
       state.rejoinTimer = undefined;
-      this.#releaseIfIdle(filter);
-      this.readersChanged(filter);
+      this.#releaseIfIdle(key);
+      this.readersChanged(key);
     });
   }
 
@@ -235,7 +266,14 @@ export class SharedGroups {
     this.#groups.clear();
   }
 
-  #create(filter: string): GroupState {
+  #copy(fromKey: string, key: string): GroupState {
+    const { encodedCursors, epochStarts, unacknowledged } = this.#states.get(fromKey)!;
+    const group = this.#groups.get(fromKey);
+    const cursors = group?.cursors() ?? decodePositions(encodedCursors);
+    return this.#add(key, cursors, epochStarts, group?.unacknowledged() ?? unacknowledged);
+  }
+
+  #create(key: string): GroupState {
     const cursors: LogPosition[] = [];
     const epochStarts: LogPosition[] = [];
     for (const topic of this.#options.hub.topics.list()) {
@@ -245,29 +283,38 @@ export class SharedGroups {
         (isEpochStart(start) ? epochStarts : cursors).push(start);
       }
     }
+    return this.#add(key, cursors, epochStarts, []);
+  }
+
+  #add(
+    key: string,
+    cursors: readonly LogPosition[],
+    epochStarts: readonly LogPosition[],
+    unacknowledged: readonly LogPosition[],
+  ): GroupState {
     const state: GroupState = {
       encodedCursors: encodePositions(cursors),
       baseId: undefined,
       overrides: cursors,
       epochStarts,
-      unacknowledged: [],
+      unacknowledged,
       memberIds: new Set(),
       isStored: false,
       owner: undefined,
     };
     this.#options.groupsByOwner.take(undefined);
-    this.#states.set(filter, state);
+    this.#states.set(key, state);
     return state;
   }
 
-  #open(filter: string): SharedGroup {
+  #open(key: string): SharedGroup {
     const { hub, dispatchers, counters, reader } = this.#options;
-    const state = this.#states.get(filter) ?? this.#create(filter);
+    const state = this.#states.get(key) ?? this.#create(key);
     const cursors = decodePositions(state.encodedCursors);
-    const mayJoin = this.names.createMembershipCheck(filter);
+    const mayJoin = this.names.createMembershipCheck(filterOfGroup(key));
     const group = new SharedGroup({
       session: {
-        clientId: filter,
+        clientId: key,
         version: 5,
         principal:
           state.owner === undefined
@@ -289,12 +336,12 @@ export class SharedGroups {
       unacknowledged: state.unacknowledged,
       mayJoin,
       hasOfflineReader: (...message) => this.#hasOfflineReader(state, mayJoin, ...message),
-      onDirty: () => this.#markDirty(filter),
+      onDirty: () => this.#markDirty(key),
     });
     group.lag = dispatchers.createGroupLag(group);
-    this.#groups.set(filter, group);
+    this.#groups.set(key, group);
     const subscription = {
-      filter: stripSharePrefix(filter),
+      filter: stripSharePrefix(key),
       qos: 2,
       noLocal: false,
       retainAsPublished: false,
@@ -332,30 +379,30 @@ export class SharedGroups {
   }
 
   /** Deactivates a group with no connected members, and deletes one with no members at all. */
-  #releaseIfIdle(filter: string): void {
-    const state = this.#states.get(filter);
+  #releaseIfIdle(key: string): void {
+    const state = this.#states.get(key);
     if (state === undefined) return;
-    const group = this.#groups.get(filter);
+    const group = this.#groups.get(key);
     if (group !== undefined && group.memberCount > 0) return;
-    this.#dirtyFilters.delete(filter);
+    this.#dirtyKeys.delete(key);
     const isKept = state.memberIds.size > 0 || state.rejoinTimer !== undefined;
     if (group !== undefined) {
-      if (isKept) this.#write(filter, true);
+      if (isKept) this.#write(key, true);
       state.encodedCursors = encodePositions(group.cursors());
       group.close();
       this.#options.dispatchers.removeSession(group);
-      this.#groups.delete(filter);
+      this.#groups.delete(key);
     }
     if (isKept) return;
-    this.#states.delete(filter);
+    this.#states.delete(key);
     this.#options.groupsByOwner.release(state.owner);
     if (state.isStored)
-      this.#trackWrite(this.#options.records.write(filter, { group: null, cursors: null }), state);
+      this.#trackWrite(this.#options.records.write(key, { group: null, cursors: null }), state);
   }
 
-  #markDirty(filter: string): void {
-    if (!this.#isClustered && (this.#states.get(filter)?.memberIds.size ?? 0) === 0) return;
-    this.#dirtyFilters.add(filter);
+  #markDirty(key: string): void {
+    if (!this.#isClustered && (this.#states.get(key)?.memberIds.size ?? 0) === 0) return;
+    this.#dirtyKeys.add(key);
     this.#timer ??= this.#options.hub.clock.setTimer(
       this.#isClustered ? CLUSTER_FLUSH_INTERVAL_MS : FLUSH_INTERVAL_MS,
       () => this.#flushDirty(),
@@ -364,15 +411,15 @@ export class SharedGroups {
 
   #flushDirty(): void {
     this.#timer = undefined;
-    for (const filter of this.#dirtyFilters) this.#write(filter);
-    this.#dirtyFilters.clear();
+    for (const key of this.#dirtyKeys) this.#write(key);
+    this.#dirtyKeys.clear();
   }
 
   /** @param writeAll whether to write every cursor; see sessions/state-records/cursor-changes.ts */
-  #write(filter: string, writeAll = false): Promise<undefined | AppendRejected> {
-    const state = this.#states.get(filter);
+  #write(key: string, writeAll = false): Promise<undefined | AppendRejected> {
+    const state = this.#states.get(key);
     if (state === undefined) return Promise.resolve(undefined);
-    const group = this.#groups.get(filter);
+    const group = this.#groups.get(key);
     state.unacknowledged = group?.unacknowledged() ?? state.unacknowledged;
     state.isStored = true;
     const change =
@@ -387,7 +434,7 @@ export class SharedGroups {
     if (writeAll) state.overrides = overrides;
     const value = encodeGroup({ overrides, epochStarts, unacknowledged, memberIds });
     return this.#trackWrite(
-      this.#options.records.write(filter, { group: value, cursors: base?.encoded }),
+      this.#options.records.write(key, { group: value, cursors: base?.encoded }),
       state,
     );
   }

@@ -1,8 +1,10 @@
 // Access to share names. A member takes messages away from the other members, so a `group` rule for `$share/<name>` can
-// restrict who may be one. A name without such a rule is open to every user.
+// restrict who may be one. A name without such a rule is open to every user. A rule covers the customers' groups of
+// that name too.
 
 import { SHARE_PREFIX } from '../../../mapping/topic-filter.ts';
 import type { AccessRule, Hub, Principal } from '../../../port/index.ts';
+import { hasQualifiedName } from '../../sessions/state-records/group-key.ts';
 
 export class ShareNames {
   readonly #hub: Hub;
@@ -17,10 +19,12 @@ export class ShareNames {
   createMembershipCheck(filter: string): (principal: Principal) => boolean {
     const { access, rules } = this.#hub;
     const group = filter.slice(0, filter.indexOf('/', SHARE_PREFIX.length));
+    const isReserved = hasQualifiedName(filter);
     let version = -1;
     let effects: ReadonlySet<AccessRule['effect']>;
     return (principal) => {
       if (!access.enforced) return true;
+      if (isReserved) return false;
       if (version !== access.version) {
         version = access.version;
         effects = this.#effectsOn(group);

@@ -1,5 +1,4 @@
 // Shared subscriptions as the packet handlers see them, on a single node (server/standalone/) or in a cluster (server/cluster/shares/).
-import type { Owner } from '../../../access/owners.ts';
 import { isShared } from '../../../mapping/topic-filter.ts';
 import type { AppendRejected } from '../../../port/index.ts';
 import type { Session, SessionSubscription } from '../../sessions/live/session.ts';
@@ -17,7 +16,7 @@ export interface Shares {
   readonly qosMax: 1 | 2;
   readonly names: ShareNames;
   /** Whether creating this group is known to exceed the user's share of the group limit. */
-  isFull(filter: string, owner: Owner): boolean;
+  isFull(filter: string, session: Session): boolean;
   /** Creates the group if needed. Returns a promise if SUBACK must wait. Follow it with `join` or `leave`. */
   prepare(filter: string, session: Session): undefined | Promise<undefined | JoinRefusal>;
   /** Starts delivery, or replaces the subscription options. */

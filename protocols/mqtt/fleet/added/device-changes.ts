@@ -1,15 +1,19 @@
 // Applies one device's addition or removal to its client ID. README.md has the invariants.
 import { ANONYMOUS, isDeleted } from '../../../access/principals.ts';
+import { allowsFeature } from '../../../cluster/feature-level.ts';
 import type { Hub } from '../../../port/index.ts';
+import type { DeferredQueues } from '../../delivery/durable/device-queues.ts';
 import type { SessionLimits } from '../../sessions/persistence/session-limits.ts';
 import { withGeneration } from '../../sessions/persistence/session-owner.ts';
 import type { SessionChanges, SessionStore } from '../../sessions/persistence/session-store.ts';
+import { receivesCommands } from '../commands/deferred-queues.ts';
 import { preparedSession, type QueueStart } from '../commands/prepared-session.ts';
 import type { Devices } from '../devices/devices.ts';
 
 export interface Context {
   readonly hub: Hub;
   readonly devices: Devices;
+  readonly deferredQueues: DeferredQueues;
   /** `server/sessions.ts` describes these members. */
   readonly sessions: {
     readonly limits: SessionLimits;
@@ -58,7 +62,7 @@ function add(context: Context, store: SessionStore, name: string, start: QueueSt
   return sessions.serialize(name, async () => {
     if (nextStep(context, store, name) !== 'add') return;
     const owner = withGeneration(hub.users, { name, listener: '', remoteAddress: '' });
-    const applied = owner.generation ?? 0;
+    const applied = { change: owner.generation ?? 0 };
     if (isDeleted(hub.users, store.index.get(name)?.owner))
       throw new Error("The session of the name's previous user has not ended yet");
     const record = devices.history.records.get(name);
@@ -72,12 +76,22 @@ function add(context: Context, store: SessionStore, name: string, start: QueueSt
     // A generation is the time of a deletion, so an earlier connection was that of the name's previous user.
     const hasConnected =
       user === name && (record?.connections[0]?.connectedAtMs ?? 0) >= hub.users.generationOf(name);
+    if (!hasConnected && (await needsDeferredQueue(context, store, name)))
+      return write(store, name, { applied: { ...applied, deferredStart: start.commandEnds } });
     // A user that is marked as a device later keeps the session that it has, or has chosen not to have.
     if (store.index.has(name) || record?.isConnected || hasConnected) return write(store, name, { applied });
     await sessions.limits.admitPrepared(owner, () =>
       write(store, name, { ...preparedSession(hub, owner, start), applied }),
     );
   });
+}
+
+/** Whether another user's session has the client ID, and does not get the device's commands. */
+async function needsDeferredQueue({ hub }: Context, store: SessionStore, name: string): Promise<boolean> {
+  const owner = store.index.get(name)?.owner;
+  if (!store.index.has(name) || owner?.name === name || !allowsFeature(hub.cluster, 'deferred-queues'))
+    return false;
+  return !receivesCommands(hub, name, owner, (await store.read(name))?.subscriptions ?? []);
 }
 
 /** The deletion of the user ends its connection and its session. The status must follow their last publish. */
@@ -98,7 +112,11 @@ async function remove(
     await clearStatus(name);
     devices.history.removeOffline(name);
   }
-  await write(store, name, { applied: 'removed' });
+  await sessions.serialize(name, async () => {
+    const dropped = await context.deferredQueues.drop(store, name, 'session-deleted');
+    if (typeof dropped === 'string') throw new Error(dropped);
+    await write(store, name, { applied: { change: 'removed' } });
+  });
 }
 
 async function write(store: SessionStore, name: string, changes: SessionChanges): Promise<void> {

@@ -30,13 +30,16 @@ import {
 } from './command-filters.ts';
 import { CommandQueue } from './command-queue.ts';
 import type { CommandHost } from './context.ts';
+import { StoredDeferredQueues } from './deferred-queues.ts';
 import { SHARED_TOPICS_MAX } from './look-ahead.ts';
 import { findQueueStart, preparedSession } from './prepared-session.ts';
 
 export class StoredQueues implements DeviceQueues {
+  readonly deferred: StoredDeferredQueues;
   readonly #host: CommandHost;
 
   constructor(host: Omit<CommandHost, 'reads' | 'sharedHeld' | 'sharedTopics'>) {
+    this.deferred = new StoredDeferredQueues(host);
     this.#host = {
       ...host,
       reads: new Semaphore(PASSES_MAX),

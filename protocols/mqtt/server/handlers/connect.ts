@@ -2,6 +2,7 @@
 
 import { assert } from '../../../../storage/base/assert.ts';
 import { hasWaiting, nextSlice } from '../../../../storage/base/scheduler.ts';
+import { isQualified, qualify, qualifyingCustomer, unqualify } from '../../../access/customers.ts';
 import { ownerOf } from '../../../access/owners.ts';
 import { extendPrincipal } from '../../../access/principals.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../../access/stale-security.ts';
@@ -37,6 +38,7 @@ import { hasValidFlags, PACKET_TYPE } from '../../wire/packets/framing.ts';
 import type { ConnackProperties } from '../../wire/packets/responses.ts';
 import { encodeConnack } from '../../wire/packets/responses.ts';
 import { keptTimeMs } from '../../wire/records/arrival-time.ts';
+import { findCustomerClientId } from '../security/customer-client-ids.ts';
 import { type Identified, identify } from '../security/identify.ts';
 import { authorizeFlags, authorizePublish } from '../security/topic-access.ts';
 import type { Attachment, Grant } from '../sessions.ts';
@@ -100,9 +102,11 @@ function recordRefusal(
   const { principal } = client.authentication;
   const isDevice = clientId !== '' && clientId.length <= options.clientIdBytesMax && !principal?.inProcess;
   if (!isDevice || !client.isAwaitingConnect) return;
+  const customer = principal && qualifyingCustomer(hub, principal);
+  if (customer === undefined && hub.access.enforced && isQualified(clientId)) return;
   // Only the device's history names the removal. The CONNACK reports invalid credentials.
   const isRemoved = error.code === 'authentication' && hub.users.devices.removed.has(clientId);
-  directory.refused(clientId, {
+  directory.refused(customer === undefined ? clientId : qualify(customer, clientId), {
     atMs: hub.clock.now(),
     reason: isRemoved ? 'The device was removed' : shortened(error.message),
     user: userOf(principal),
@@ -182,13 +186,29 @@ function badClientId(message: string): MqttError {
   return new MqttError('client-id', REASON.CLIENT_IDENTIFIER_NOT_VALID, message);
 }
 
-function accept(
+function accept(client: Client, packet: ConnectPacket, identified: Identified): undefined | Promise<void> {
+  const { context } = client;
+  const { principal } = identified;
+  const clientId = packet.clientId === '' ? assignClientId(context.hub) : packet.clientId;
+  const customer = qualifyingCustomer(context.hub, principal);
+  if (customer === undefined) {
+    if (context.hub.access.enforced && isQualified(clientId))
+      throw badClientId('A client ID of the form ~NAME~ID is reserved for the customer NAME');
+    return acceptAs(client, packet, identified, clientId);
+  }
+  if (packet.clientId === '') return acceptAs(client, packet, identified, qualify(customer, clientId));
+  return findCustomerClientId(context, principal, customer, clientId).then((ownId) =>
+    client.isAwaitingConnect ? acceptAs(client, packet, identified, ownId) : undefined,
+  );
+}
+
+function acceptAs(
   client: Client,
   packet: ConnectPacket,
   { principal, authenticationData }: Identified,
+  clientId: string,
 ): undefined | Promise<void> {
   const { context } = client;
-  const clientId = packet.clientId === '' ? assignClientId(context.hub) : packet.clientId;
   const identity = withGeneration(context.hub.users, extendPrincipal(principal, { clientId }));
   const connect = withoutForbiddenWill({
     client,
@@ -435,7 +455,7 @@ function capabilities({
     sessionExpiryInterval: packet.sessionExpirySeconds === expirySeconds ? undefined : expirySeconds,
     responseInformation: packet.wantsResponseInformation ? responseTopicPrefix(clientId) : undefined,
     userProperties: namesRefusals ? { [REFUSALS_PROPERTY]: 'explicit' } : undefined,
-    assignedClientIdentifier: packet.clientId === '' ? clientId : undefined,
+    assignedClientIdentifier: packet.clientId === '' ? unqualify(clientId) : undefined,
     serverKeepAlive: effectiveKeepAlive(context, packet).keepAliveMaxSeconds,
     authenticationMethod: hasAuthentication ? packet.authenticationMethod : undefined,
     authenticationData: hasAuthentication ? authenticationData : undefined,

@@ -301,7 +301,7 @@ function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undef
       isShared(filter) &&
       from === undefined &&
       !exceedsLimits(filter, options) &&
-      !shared.isFull(filter, client.session.owner);
+      !shared.isFull(filter, client.session);
     const groupWrite = isGroup ? shared.prepare(filter, client.session) : undefined;
     if (groupWrite !== undefined) groupWrites.push(groupWrite.then((refused) => [filter, refused] as const));
     const start = from === undefined ? undefined : parseReplayStart(from, client.receivedAtMs);
@@ -577,7 +577,7 @@ function checkLimits(
   { filter }: SubscriptionRequest,
   added: AddedFilters,
 ): number {
-  if (isShared(filter) && context.shared.isFull(filter, session.owner)) return REASON.QUOTA_EXCEEDED;
+  if (isShared(filter) && context.shared.isFull(filter, session)) return REASON.QUOTA_EXCEEDED;
   if (exceedsLimits(filter, context.options)) {
     context.counters.topicsRefused++;
     return REASON.TOPIC_FILTER_INVALID;

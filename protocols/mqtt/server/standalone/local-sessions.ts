@@ -8,7 +8,7 @@ import { withDeadline } from '../../../../storage/base/timeout.ts';
 import { isDeleted } from '../../../access/principals.ts';
 import type { AppendRejected, Cancellation, Hub } from '../../../port/index.ts';
 import { isRetriableAppend } from '../../../writes/error-classes.ts';
-import { cancelMessages } from '../../delivery/durable/cancel-messages.ts';
+import { cancelMessages, hasQueue } from '../../delivery/durable/cancel-messages.ts';
 import { ConnectedSessions } from '../../delivery/durable/connected-sessions.ts';
 import type { DurableSession } from '../../delivery/durable/durable-session.ts';
 import type { EndReason } from '../../delivery/durable/ended-sessions.ts';
@@ -43,7 +43,14 @@ import {
   type StoredSession,
   withoutBitmap,
 } from '../../sessions/state-records/session-records.ts';
-import type { Attachment, ConnectRequest, Grant, Sessions, SessionsOptions } from '../sessions.ts';
+import type {
+  Attachment,
+  ClientIdUse,
+  ConnectRequest,
+  Grant,
+  Sessions,
+  SessionsOptions,
+} from '../sessions.ts';
 import type { WillContext } from '../system/will.ts';
 import { Qos2Recovery } from './qos2-recovery.ts';
 import { ReceivedPublishes } from './received-publishes.ts';
@@ -148,7 +155,7 @@ export class LocalSessions implements Sessions {
     const mayStore = will !== undefined || request.keepsCommands === true;
     const needsState = expirySeconds > 0 || (mayStore && this.store.isServing(clientId));
     const isBusy = this.#operations.pending.has(clientId) || this.#finalWrites.has(clientId);
-    if (!needsState && !isBusy && !request.isStandIn && !this.store.index.has(clientId)) {
+    if (!needsState && !isBusy && !request.isStandIn && !hasQueue(this.store, clientId)) {
       this.#takeOver(request);
       if (!this.wills.isDue(clientId))
         return request.checkConnack() ? { attachment: this.#attach(request), isResumed: false } : undefined;
@@ -213,6 +220,13 @@ export class LocalSessions implements Sessions {
     return this.store.peek(clientId);
   }
 
+  async useOf(clientId: string): Promise<ClientIdUse | undefined> {
+    if (!this.store.isServing(clientId)) throw unavailableError('Session state is unavailable');
+    if (this.store.index.has(clientId)) return this.store.index.get(clientId);
+    const session = this.#options.clients.get(clientId)?.session;
+    return session && { owner: session.principal };
+  }
+
   async settled(clientId: string): Promise<void> {
     await this.#operations.pending.get(clientId);
     await this.#finalWrites.get(clientId);
@@ -232,7 +246,7 @@ export class LocalSessions implements Sessions {
     return this.#operations.enqueue(clientId, async () => {
       if (!store.isServing(clientId))
         return { refused: 'unavailable', message: 'Session state is unavailable' };
-      if (!store.index.has(clientId)) return { refused: 'no-session' };
+      if (!hasQueue(store, clientId)) return { refused: 'no-session' };
       this.#options.clients.get(clientId)?.fail(disconnectedByAdmin());
       await this.#finalWrites.get(clientId);
       this.#assertDetached(clientId);
@@ -259,7 +273,7 @@ export class LocalSessions implements Sessions {
   /** Disconnects the same user's previous connection with this client ID [MQTT-3.1.4-3]. */
   #takeOver({ clientId, principal }: ConnectRequest): void {
     const previous = this.#options.clients.get(clientId);
-    checkOwner(this.#hub.access, principal, previous?.session?.principal);
+    checkOwner(this.#hub, principal, previous?.session?.principal);
     previous?.takeOver();
   }
 
@@ -278,7 +292,8 @@ export class LocalSessions implements Sessions {
     if (rejection !== undefined) throw unavailableError(rejection.message);
     let previous = await this.#load(clientId);
     const owner = previous?.session.owner;
-    if (!inheritsSession(this.#hub, principal, owner)) checkOwner(this.#hub.access, principal, owner);
+    if (!inheritsSession(this.#hub, principal, owner)) checkOwner(this.#hub, principal, owner);
+    if (this.store.deferredStarts.has(clientId)) previous = await this.#openDeferredQueue(request);
     if (request.keepsCommands) {
       previous = await this.#openQueue(request, previous);
       if (previous !== undefined && isQueue(previous.session)) request = resumingQueue(request);
@@ -308,6 +323,23 @@ export class LocalSessions implements Sessions {
     await this.#storeWithoutWill(clientId, { ...records.session, disconnectedAtMs });
   }
 
+  async #openDeferredQueue(request: ConnectRequest): Promise<StoredRecords | undefined> {
+    const { clientId } = request;
+    const endSession = async (): Promise<void> => {
+      if (this.store.index.has(clientId) && (await this.#end(clientId, 'session-deleted')) !== undefined)
+        throw unavailableError('The previous session could not be discarded');
+    };
+    await this.#options.commands.deferred.open(this.store, request, endSession, (changes) =>
+      this.#writeForConnect(clientId, changes),
+    );
+    return this.#load(clientId);
+  }
+
+  async #writeForConnect(clientId: string, changes: SessionChanges): Promise<void> {
+    const failure = await this.store.write(clientId, changes);
+    if (failure !== undefined) throw unavailableError(failure.message);
+  }
+
   /** Reduces an added device's session to its queue at a clean start, and creates a missing queue. */
   async #openQueue(
     { clientId, principal, clean }: ConnectRequest,
@@ -322,10 +354,7 @@ export class LocalSessions implements Sessions {
         throw unavailableError('The previous session could not be discarded');
       stored = await this.store.read(clientId);
     }
-    const write = async (changes: SessionChanges): Promise<void> => {
-      const failure = await this.store.write(clientId, changes);
-      if (failure !== undefined) throw unavailableError(failure.message);
-    };
+    const write = (changes: SessionChanges) => this.#writeForConnect(clientId, changes);
     const isChanged = await this.#options.commands.complete(principal, stored, this.limits, write);
     return isChanged ? this.store.read(clientId) : stored;
   }
@@ -360,8 +389,7 @@ export class LocalSessions implements Sessions {
     // Remove any records left by a previous session whose deletion failed.
     const removals = resumed === undefined ? this.store.removals(clientId) : {};
     const received = isNew && this.store.index.get(clientId)?.receivedOffset !== -1 ? null : undefined;
-    const failure = await this.store.write(clientId, { session, received, ...removals });
-    if (failure !== undefined) throw unavailableError(failure.message);
+    await this.#writeForConnect(clientId, { session, received, ...removals });
     this.#unstored.delete(clientId);
     if (!isNew) return { ...resumed, session };
     this.#qos2Recovery.sessionEnded(clientId);

@@ -1,6 +1,5 @@
 // Shared subscriptions on a single node, where a group sends directly to its members' sessions.
 // A crash can repeat even QoS 2 messages, because a group and its sessions are stored in different partitions.
-import type { Owner } from '../../../access/owners.ts';
 import type { AppendRejected, Principal } from '../../../port/index.ts';
 import type { GroupMember, SharedGroup } from '../../delivery/share/share-group.ts';
 import { SharedGroups, type SharedGroupsOptions } from '../../delivery/share/share-groups.ts';
@@ -26,14 +25,23 @@ export class LocalShares implements Shares {
     this.#hasEnded = hasEnded;
     // A crash can come between the end of a session and the update of its groups.
     this.#groups.removeEnded(hasEnded);
+    this.#groups.separateAll();
   }
 
-  isFull(filter: string, owner: Owner): boolean {
-    return this.#groups.isFull(filter, owner);
+  isFull(filter: string, { principal, owner }: Session): boolean {
+    return this.#groups.isFull(this.#groups.keyOf(filter, principal), owner);
   }
 
   prepare(filter: string, session: Session): undefined | Promise<undefined | AppendRejected> {
-    return this.#groups.prepare(filter, session.clientId, outlastsConnection(session), session.owner);
+    const { clientId, principal, owner } = session;
+    // The customer's user may just have adopted or inherited the session.
+    this.#groups.separate(filter, clientId, principal);
+    return this.#groups.prepare(
+      this.#groups.keyOf(filter, principal),
+      clientId,
+      outlastsConnection(session),
+      owner,
+    );
   }
 
   join(session: Session, subscription: SessionSubscription): void {
@@ -46,12 +54,16 @@ export class LocalShares implements Shares {
 
   leave(session: Session, filter: string): void {
     const membership = SharedMembership.of<LocalMember>(session);
-    this.#groups.remove(filter, session.clientId, membership.groups.get(filter));
+    this.#groups.remove(
+      this.#groups.keyOf(filter, session.principal),
+      session.clientId,
+      membership.groups.get(filter),
+    );
     membership.remove(filter);
   }
 
   removeClient(clientId: string): void {
-    for (const filter of this.#groups.filtersOf(clientId)) this.#groups.remove(filter, clientId);
+    for (const key of this.#groups.keysOf(clientId)) this.#groups.remove(key, clientId);
   }
 
   onUserDeleted(): void {
@@ -76,7 +88,7 @@ class LocalMember implements GroupMember, Participation {
     const { subscriber, filter } = subscription;
     this.clientId = subscriber.clientId;
     this.principal = subscriber.principal;
-    this.group = groups.activate(filter);
+    this.group = groups.activate(groups.keyOf(filter, this.principal));
     this.delivery = toDelivery(subscription);
     this.#groups = groups;
     this.#filter = filter;
@@ -113,7 +125,7 @@ class LocalMember implements GroupMember, Participation {
   }
 
   onDisconnect(): void {
-    this.#groups.disconnect(this.#filter, this);
+    this.#groups.disconnect(this.#groups.keyOf(this.#filter, this.principal), this);
     this.#membership.remove(this.#filter);
   }
 }

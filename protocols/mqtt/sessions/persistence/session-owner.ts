@@ -1,22 +1,27 @@
 // Enforces session ownership.
 
+import { unqualify } from '../../../access/customers.ts';
 import { ANONYMOUS, extendPrincipal } from '../../../access/principals.ts';
-import type { Access, Hub, Principal, UserAdmin } from '../../../port/index.ts';
+import type { Hub, Principal, UserAdmin } from '../../../port/index.ts';
 import { MqttError, notAuthorized, unavailableError } from '../../errors.ts';
 import { REASON } from '../../reason-codes.ts';
+import { isAddedDevice } from '../live/added-device.ts';
 import { isOwnedBy } from '../persistence/session-rules.ts';
 import { hasUsedName, type StoredSession } from '../state-records/session-records.ts';
 
 /**
+ * An added device takes the client ID of its name from any user.
  * @param owner undefined if there is no session, or if it was stored while security was disabled
  * @throws MqttError if the session belongs to another user.
  */
 export function checkOwner(
-  access: Access,
+  hub: Hub,
   principal: Principal,
   owner: Pick<Principal, 'name' | 'inProcess' | 'loginRules'> | undefined,
 ): void {
+  const { access } = hub;
   if (!access.enforced || owner === undefined || isOwnedBy(owner, principal)) return;
+  if (isAddedDevice(hub, principal.clientId ?? '', principal)) return;
   access.denied(principal, 'alter', 'mqtt', `$session/${principal.clientId}`);
   throw notAuthorized('The client ID belongs to another user');
 }
@@ -39,8 +44,9 @@ export function inheritsSession(
   const { name, clientId } = principal;
   if (owner === undefined || clientId === undefined || name === owner.name || name === ANONYMOUS)
     return false;
-  if (access.allowsClientId(owner, clientId)) return false;
-  const { rule } = rules.explain(principal, 'write', 'client-id', clientId);
+  const chosenId = unqualify(clientId);
+  if (access.allowsClientId(owner, chosenId)) return false;
+  const { rule } = rules.explain(principal, 'write', 'client-id', chosenId);
   return rule?.effect === 'allow' && rule.name !== '*';
 }
 

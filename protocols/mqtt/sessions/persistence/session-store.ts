@@ -2,7 +2,12 @@
 
 import { isDeleted } from '../../../access/principals.ts';
 import type { AppendRejected, Hub, Logger, StateRecord, StateTable } from '../../../port/index.ts';
-import { type AppliedChange, decodeApplied, encodeApplied } from '../state-records/added-record.ts';
+import {
+  type AppliedChange,
+  type AppliedRecord,
+  decodeApplied,
+  encodeApplied,
+} from '../state-records/added-record.ts';
 import { type CursorBase, CursorBases } from '../state-records/cursor-base.ts';
 import type { StoredDelivery } from '../state-records/delivery-record.ts';
 import {
@@ -12,6 +17,7 @@ import {
   snapshotIdOf,
 } from '../state-records/delivery-record.ts';
 import type { DeviceStateRecords } from '../state-records/device-state.ts';
+import { filterOfGroup } from '../state-records/group-key.ts';
 import { decodeHeld, encodeHeld, encodeOwed, isEmptyHeldRecord } from '../state-records/held-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { decodePositions, encodePositions, mergePositions } from '../state-records/log-positions.ts';
@@ -69,7 +75,7 @@ export interface SessionChanges {
   readonly sharedSnapshot?: PositionSnapshot | undefined;
   readonly delivery?: StoredDelivery | null | undefined;
   readonly received?: StoredReceived | null | undefined;
-  readonly applied?: AppliedChange | null;
+  readonly applied?: AppliedRecord | null;
 }
 
 export interface StoredRecords {
@@ -135,6 +141,8 @@ export class SessionStore {
   readonly index: SessionIndex;
   /** By device name. */
   readonly applied = new Map<string, AppliedChange>();
+  /** By device name; see fleet/commands/deferred-queues.ts. */
+  readonly deferredStarts = new Map<string, readonly LogPosition[]>();
   readonly #log: Logger;
   readonly #cache: RecordCache;
   readonly #bases: CursorBases;
@@ -417,14 +425,10 @@ export class SessionStore {
     const records = await this.read(clientId);
     if (records === undefined || records.chunkByFilter.size === records.subscriptions.length) return records;
     const { session, subscriptions } = records;
-    const chunks = new SubscriptionChunks(new Map());
-    for (const { filter } of subscriptions) chunks.set(filter);
-    const byFilter = new Map(subscriptions.map((subscription) => [subscription.filter, subscription]));
-    const changedChunks = [...chunks.takeChanged()].map(
-      ([chunkNumber, filters]) =>
-        [chunkNumber, filters.flatMap((filter) => byFilter.get(filter) ?? [])] as const,
-    );
-    const failure = await this.write(clientId, { session, subscriptions: new Map(changedChunks) });
+    const failure = await this.write(clientId, {
+      session,
+      subscriptions: SubscriptionChunks.of(subscriptions),
+    });
     if (failure === undefined) return this.read(clientId);
     const code = failure.refused === 'not-leader' ? 'closed' : failure.refused;
     throw Object.assign(new Error(`Cannot upgrade session "${clientId}": ${failure.message}`), { code });
@@ -451,7 +455,14 @@ export class SessionStore {
       records.push({ key: recordKey(RECORD_KIND.SHARED_CURSORS, filter), value: cursors });
     }
     records.push({ key: recordKey(RECORD_KIND.SHARED, filter), value: group });
-    return this.#openTable.write(this.#openTable.partitionOf(filter), records);
+    return this.#openTable.write(this.#openTable.partitionOf(filterOfGroup(filter)), records);
+  }
+
+  #applyAdded(name: string, record: AppliedRecord | undefined): void {
+    if (record === undefined) this.applied.delete(name);
+    else this.applied.set(name, record.change);
+    if (record?.deferredStart === undefined) this.deferredStarts.delete(name);
+    else this.deferredStarts.set(name, record.deferredStart);
   }
 
   #applyGroup(filter: string, changed: Partial<GroupValues>): void {
@@ -548,8 +559,7 @@ export class SessionStore {
         if (value !== null) this.#loadedDevices?.set(id, value.toString('latin1'));
         return;
       case RECORD_KIND.ADDED:
-        if (value === null) this.applied.delete(id);
-        else this.applied.set(id, decodeApplied(value));
+        this.#applyAdded(id, value === null ? undefined : decodeApplied(value));
         return;
       case RECORD_KIND.SHARED:
         this.#applyGroup(id, { group: value ? Buffer.from(value) : undefined });
@@ -580,7 +590,7 @@ export function ownCursors({ checkpoint, cursors = [] }: StoredDelivery): readon
   return checkpoint === undefined ? cursors : [...checkpoint.exceptions, ...cursors];
 }
 
-function allCursors({ snapshot, delivery }: StoredRecords): LogPosition[] {
+export function allCursors({ snapshot, delivery }: StoredRecords): LogPosition[] {
   return delivery.cursors ? mergePositions(snapshot?.positions() ?? [], ownCursors(delivery)) : [];
 }
 

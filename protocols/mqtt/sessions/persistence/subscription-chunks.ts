@@ -1,7 +1,7 @@
 // Groups a session's subscriptions into small records, so that one change rewrites a few kilobytes at most.
 
 import { LazyMap } from '../../../../storage/base/lazy-map.ts';
-import { OWED_CHUNK } from '../state-records/subscription-record.ts';
+import { OWED_CHUNK, type StoredSubscription } from '../state-records/subscription-record.ts';
 
 /** A chunk is full when it reaches either limit. */
 const FILTERS_MAX = 64;
@@ -19,6 +19,16 @@ export class SubscriptionChunks {
   /** @param stored chunk number by filter */
   constructor(stored: ReadonlyMap<string, number>) {
     for (const [filter, chunkNumber] of stored) this.#put(filter, chunkNumber);
+  }
+
+  /** Divides all of a session's subscriptions into chunks. Those in `stored` keep their chunk. */
+  static of(
+    subscriptions: readonly StoredSubscription[],
+    stored: ReadonlyMap<string, number> = new Map(),
+  ): Map<number, StoredSubscription[]> {
+    const chunks = new SubscriptionChunks(stored);
+    for (const { filter } of subscriptions) chunks.set(filter);
+    return Map.groupBy(subscriptions, ({ filter }) => chunks.#chunkOf(filter)!);
   }
 
   /** Marks a subscription as added or replaced. */

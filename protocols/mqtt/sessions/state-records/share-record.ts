@@ -1,4 +1,4 @@
-// Shared group records in `__mqtt_sessions`. A key is `g` or `h`, followed by the full `$share/group/filter`.
+// Shared group records in `__mqtt_sessions`. A key is `g` or `h`, followed by the group's key (group-key.ts).
 //
 //   g: version = 2; cursor overrides and epoch starts; positions of unacknowledged messages; client IDs of persistent members
 //   h: base cursors, in the format of delivery-record.ts

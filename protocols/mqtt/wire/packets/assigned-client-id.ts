@@ -1,4 +1,5 @@
 // The client ID that the hub assigns to a client that sends an empty one [MQTT-3.1.3-6].
+import { unqualify } from '../../../access/customers.ts';
 import type { Hub } from '../../../port/index.ts';
 
 export function assignClientId({ random }: Hub): string {
@@ -6,5 +7,5 @@ export function assignClientId({ random }: Hub): string {
 }
 
 export function isAssignedClientId(clientId: string): boolean {
-  return /^auto-[0-9a-f-]{36}$/.test(clientId);
+  return /^auto-[0-9a-f-]{36}$/.test(unqualify(clientId));
 }

@@ -9,6 +9,7 @@ import type {
   StateTable,
   TailerHandle,
 } from '../../../../port/index.ts';
+import { unavailableError } from '../../../errors.ts';
 import type { Devices } from '../../../fleet/devices/devices.ts';
 import type { Session } from '../../../sessions/live/session.ts';
 import {
@@ -20,7 +21,7 @@ import { SessionLimits } from '../../../sessions/persistence/session-limits.ts';
 import type { SessionStore } from '../../../sessions/persistence/session-store.ts';
 import type { PublishFlow } from '../../../sessions/publish/publish-flow.ts';
 import { containsQos0Publish } from '../../../wire/packets/framing.ts';
-import type { ConnectRequest, Grant, Sessions, SessionsOptions } from '../../sessions.ts';
+import type { ClientIdUse, ConnectRequest, Grant, Sessions, SessionsOptions } from '../../sessions.ts';
 import type { WillContext } from '../../system/will.ts';
 import { Attachments } from './attachments.ts';
 import { CoordinatorClient } from './coordinator-client.ts';
@@ -185,6 +186,12 @@ export class ClusterSessions implements Sessions {
     const reply = await this.#client.ask('peek', { clientId, isLinearizable });
     if (reply === undefined) throw new Error(NO_COORDINATOR.message);
     return reply.session;
+  }
+
+  async useOf(clientId: string): Promise<ClientIdUse | undefined> {
+    const reply = await this.#client.ask('use', { clientId });
+    if (reply === undefined) throw unavailableError(NO_COORDINATOR.message);
+    return reply.use;
   }
 
   async terminate(clientId: string): Promise<boolean | AppendRejected> {

@@ -5,7 +5,7 @@ import { assert } from '../../../../../storage/base/assert.ts';
 import { KeyedMutex } from '../../../../../storage/base/keyed-mutex.ts';
 import { correctedMs } from '../../../../../storage/base/wall-time.ts';
 import type { Cancellation, PeerIdentity, StateRecord } from '../../../../port/index.ts';
-import { cancelMessages } from '../../../delivery/durable/cancel-messages.ts';
+import { cancelMessages, hasQueue } from '../../../delivery/durable/cancel-messages.ts';
 import { abandonedError, isStateClosed, MqttError, unavailableError } from '../../../errors.ts';
 import type { Departure } from '../../../fleet/devices/departure.ts';
 import type { Devices } from '../../../fleet/devices/devices.ts';
@@ -32,6 +32,7 @@ import {
   SESSION_NUMBER_LIMIT,
 } from '../../../sessions/state-records/session-records.ts';
 import { encodeWillRecord } from '../../../sessions/state-records/will-record.ts';
+import type { ClientIdUse } from '../../sessions.ts';
 import { toAttachedRecords } from './attached-records.ts';
 import { HolderNodes } from './holder-nodes.ts';
 import type {
@@ -142,6 +143,14 @@ export class Coordinator {
     return { session: stored && { ...stored, owner: this.state.store.index.get(clientId)?.owner } };
   }
 
+  async use({ clientId }: SessionRef): Promise<{ use: ClientIdUse | undefined }> {
+    const { holders, store } = this.state;
+    if (store.index.has(clientId)) return { use: { owner: store.index.get(clientId)!.owner } };
+    const { user, origin } = holders.get(clientId) ?? {};
+    const { listener = '', address: remoteAddress = '' } = origin ?? {};
+    return { use: user && { owner: { ...user, listener, remoteAddress } } };
+  }
+
   terminate({ clientId }: SessionRef): Promise<{ existed: boolean }> {
     let existed = false;
     return this.#displacing<{ existed: boolean }>(clientId, 'admin', async () => {
@@ -156,12 +165,10 @@ export class Coordinator {
   cancel({ clientId }: SessionRef): Promise<Cancellation> {
     const { state } = this;
     return this.#displacing<Cancellation>(clientId, 'admin', async () => {
-      if (!state.store.index.has(clientId)) return { refused: 'no-session' };
+      if (!hasQueue(state.store, clientId)) return { refused: 'no-session' };
       return (
         state.holders.get(clientId) ??
-        cancelMessages(this.#options, state.store, clientId, (changes) =>
-          state.commit(encodeChanges(clientId, changes)).then(() => undefined),
-        )
+        cancelMessages(this.#options, state.store, clientId, (changes) => this.#commit(clientId, changes))
       );
     });
   }
@@ -214,11 +221,16 @@ export class Coordinator {
     if (holder === undefined) await this.#offline.runDue(clientId);
     const owner = store.index.get(clientId)?.owner;
     if (!inheritsSession(this.#options.hub, principal, owner)) {
-      checkOwner(this.#options.hub.access, principal, holder?.user);
-      checkOwner(this.#options.hub.access, principal, owner);
+      checkOwner(this.#options.hub, principal, holder?.user);
+      checkOwner(this.#options.hub, principal, owner);
     }
     if (request.isStandIn) checkStandIn(await store.readSession(clientId));
     if (holder !== undefined) return holder;
+    if (store.deferredStarts.has(clientId)) {
+      const endSession = () => this.#offline.end(clientId, 'session-deleted');
+      const write = (changes: SessionChanges) => this.#commit(clientId, changes);
+      await this.#options.commands.deferred.open(store, request, endSession, write);
+    }
     const queue = request.keepsCommands ? await this.#openQueue(request) : undefined;
     if (queue !== undefined) return this.#connect(resumingQueue(request), from, queue);
     const plan = planConnect(request, store.index.has(clientId));
@@ -241,9 +253,12 @@ export class Coordinator {
       await this.#offline.end(clientId, 'clean-start', 'request', true);
     }
     const stored = await store.read(clientId);
-    const write = async (changes: SessionChanges) =>
-      void (await this.state.commit(encodeChanges(clientId, changes)));
+    const write = (changes: SessionChanges) => this.#commit(clientId, changes);
     return (await commands.complete(principal, stored, limits, write)) ? store.read(clientId) : stored;
+  }
+
+  async #commit(clientId: string, changes: SessionChanges): Promise<undefined> {
+    await this.state.commit(encodeChanges(clientId, changes));
   }
 
   /** Commits the holder together with its session or will. */

@@ -55,7 +55,7 @@ export class Coordinators {
     for (const partition of this.#states.keys())
       if (this.table.stateOf(partition) === 'serving') this.#start(partition);
     this.#stopListening = [
-      ...(['attach', 'write', 'release', 'peek', 'cancel', 'terminate'] as const).map((name) =>
+      ...(['attach', 'write', 'release', 'peek', 'use', 'cancel', 'terminate'] as const).map((name) =>
         this.#serve(name),
       ),
       multiNode.dataPlane.onBrokerEpochChange(() => {

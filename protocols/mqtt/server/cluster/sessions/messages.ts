@@ -5,6 +5,7 @@ import type { Cancellation, PeerIdentity, Principal, StateRecord } from '../../.
 import type { Departure } from '../../../fleet/devices/departure.ts';
 import type { ConnectFields } from '../../../sessions/persistence/session-rules.ts';
 import type { SessionContents } from '../../../sessions/persistence/session-store.ts';
+import type { ClientIdUse } from '../../sessions.ts';
 import type { AttachedRecords } from './attached-records.ts';
 
 export interface SessionRef {
@@ -65,6 +66,7 @@ export interface CoordinatorMethods {
   write: [WriteRequest, WriteReply];
   release: [ReleaseRequest, true];
   peek: [PeekRequest, { readonly session: PeekedSession | undefined }];
+  use: [SessionRef, { readonly use: ClientIdUse | undefined }];
   cancel: [SessionRef, Cancellation];
   terminate: [SessionRef, { readonly existed: boolean }];
 }

@@ -16,7 +16,7 @@ import {
 
 interface RemoteMemberOptions extends JoinRequest {
   readonly hub: Hub;
-  readonly filter: string;
+  readonly groupKey: string;
   readonly group: SharedGroup;
   readonly node: PeerIdentity;
   onTimeout(): void;

@@ -2,11 +2,14 @@
 
 import { mapConcurrently } from '../../../../../storage/base/concurrently.ts';
 import { withDeadline } from '../../../../../storage/base/timeout.ts';
+import { customerOfUser } from '../../../../access/customers.ts';
 import { ownerOf } from '../../../../access/owners.ts';
 import { isDeleted } from '../../../../access/principals.ts';
+import { allowsFeature } from '../../../../cluster/feature-level.ts';
 import { mappingOf } from '../../../../mapping/hub-mapping.ts';
 import type { PeerIdentity, Principal, Timer } from '../../../../port/index.ts';
 import { SharedGroups, type SharedGroupsOptions } from '../../../delivery/share/share-groups.ts';
+import { filterOfGroup } from '../../../sessions/state-records/group-key.ts';
 import type { ClusterSessions } from '../sessions/cluster-sessions.ts';
 import type { ShareMethods, ShareRequest } from './messages.ts';
 import { RemoteMember } from './remote-member.ts';
@@ -15,6 +18,7 @@ import { RemoteMember } from './remote-member.ts';
 const VERIFY_INTERVAL_MS = 60_000;
 const VERIFY_CONCURRENCY = 16;
 const VERIFY_WAIT_MS = 500;
+const UPGRADE_POLL_MS = 1000;
 
 interface ShareCoordinatorOptions extends Omit<SharedGroupsOptions, 'ownerOf'> {
   readonly sessions: ClusterSessions;
@@ -28,6 +32,7 @@ export class ShareCoordinator {
   readonly #owners = new Map<string, { principal?: Principal | undefined }>();
   #verifying: Promise<unknown> = Promise.resolve();
   #verifyTimer: Timer | undefined;
+  #upgradeTimer: Timer | undefined;
   #isClosed = false;
 
   constructor(options: ShareCoordinatorOptions) {
@@ -45,19 +50,21 @@ export class ShareCoordinator {
     const { hub, sessions } = this.#options;
     // A group whose last session has just ended must not pass its backlog to a new member.
     await withDeadline(hub.clock, VERIFY_WAIT_MS, this.#verifying);
-    if (!this.groups.has(filter))
+    if (!this.groups.has(this.groups.keyOf(filter, body.principal)))
       await sessions.multiNode.dataPlane.refreshScope(mappingOf(hub).scopes.of([filter]));
     if (this.#isClosed) return undefined;
     const owner = ownerOf(hub.access, body.principal);
-    if (this.groups.isFull(filter, owner)) return 'full';
+    this.#separate(filter, body.clientId, body.principal);
+    const groupKey = this.groups.keyOf(filter, body.principal);
+    if (this.groups.isFull(groupKey, owner)) return 'full';
     if (body.isPersistent) this.#owners.set(body.clientId, { principal: body.principal });
-    const written = this.groups.prepare(filter, body.clientId, body.isPersistent, owner);
+    const written = this.groups.prepare(groupKey, body.clientId, body.isPersistent, owner);
     const memberId = hub.random.uuid();
-    const group = this.groups.activate(filter);
+    const group = this.groups.activate(groupKey);
     const member = new RemoteMember({
       ...body,
       hub,
-      filter,
+      groupKey,
       group,
       node,
       onTimeout: () => this.#expel(memberId),
@@ -78,14 +85,15 @@ export class ShareCoordinator {
     return true;
   }
 
-  async leave({ filter, body }: ShareRequest<'leave'>): Promise<true> {
+  async leave({ body }: ShareRequest<'leave'>): Promise<true> {
     const member = this.#take(body.memberId);
     if (member !== undefined) {
+      const { groupKey } = member.options;
       member.settle(body);
       // The client may already have subscribed again on another node.
-      if (body.isUnsubscribed && !this.#isConnected(body.clientId, filter))
-        this.groups.remove(filter, body.clientId, member);
-      else this.groups.disconnect(filter, member);
+      if (body.isUnsubscribed && !this.#isConnected(body.clientId, groupKey))
+        this.groups.remove(groupKey, body.clientId, member);
+      else this.groups.disconnect(groupKey, member);
     }
     this.verify([body.clientId]);
     return true;
@@ -114,9 +122,31 @@ export class ShareCoordinator {
   close(): void {
     this.#isClosed = true;
     this.#verifyTimer?.cancel();
+    this.#upgradeTimer?.cancel();
     for (const memberId of this.#members.keys()) this.#take(memberId);
     this.#owners.clear();
     this.groups.unload();
+  }
+
+  /** Calls {@link SharedGroups.separate} as soon as the feature level allows it. */
+  #separate(filter: string, clientId: string, principal: Principal): void {
+    if (allowsFeature(this.#options.hub.cluster, 'customer-names'))
+      this.groups.separate(filter, clientId, principal);
+    else if (customerOfUser(principal) !== undefined && this.#upgradeTimer === undefined)
+      this.#separateAfterUpgrade();
+  }
+
+  /** The customers' connected members then join again, in their own groups. */
+  #separateAfterUpgrade(): void {
+    const { cluster, clock } = this.#options.hub;
+    if (!allowsFeature(cluster, 'customer-names')) {
+      this.#upgradeTimer = clock.setTimer(UPGRADE_POLL_MS, () => this.#separateAfterUpgrade());
+      return;
+    }
+    for (const [memberId, { options, principal }] of this.#members)
+      if (options.groupKey !== this.groups.keyOf(filterOfGroup(options.groupKey), principal))
+        this.#expel(memberId);
+    this.groups.separateAll();
   }
 
   #take(memberId: string): RemoteMember | undefined {
@@ -131,13 +161,13 @@ export class ShareCoordinator {
     const member = this.#take(memberId);
     if (member === undefined) return;
     member.dropSentQos0();
-    this.groups.awaitRejoin(member.options.filter);
-    this.groups.disconnect(member.options.filter, member);
+    this.groups.awaitRejoin(member.options.groupKey);
+    this.groups.disconnect(member.options.groupKey, member);
   }
 
-  #isConnected(clientId: string, filter: string): boolean {
+  #isConnected(clientId: string, groupKey: string): boolean {
     for (const { options } of this.#members.values())
-      if (options.clientId === clientId && options.filter === filter && options.isPersistent) return true;
+      if (options.clientId === clientId && options.groupKey === groupKey && options.isPersistent) return true;
     return false;
   }
 
@@ -159,18 +189,20 @@ export class ShareCoordinator {
     const { hub, sessions } = this.#options;
     const owner = this.#owners.get(clientId);
     // The subscription of a connected member may not be stored yet.
-    const filters = this.groups.filtersOf(clientId).filter((filter) => !this.#isConnected(clientId, filter));
-    const stored = filters.length === 0 ? undefined : await sessions.peek(clientId, { isLinearizable: true });
+    const keys = this.groups.keysOf(clientId).filter((key) => !this.#isConnected(clientId, key));
+    const stored = keys.length === 0 ? undefined : await sessions.peek(clientId, { isLinearizable: true });
     if (owner === undefined || this.#owners.get(clientId) !== owner) return;
     if (stored !== undefined) owner.principal = stored.owner;
     const subscriptions =
       stored === undefined || isDeleted(hub.users, stored.owner) ? [] : stored.subscriptions;
-    for (const filter of filters) {
-      this.groups.adopt(filter, stored?.owner?.name);
-      if (subscriptions.some((subscription) => subscription.filter === filter))
-        this.groups.readersChanged(filter);
-      else this.groups.remove(filter, clientId);
+    for (const key of keys) {
+      this.groups.adopt(key, stored?.owner?.name);
+      const ownFilter = filterOfGroup(key);
+      if (subscriptions.some(({ filter }) => filter === ownFilter || filter === key)) {
+        if (stored?.owner !== undefined) this.#separate(key, clientId, stored.owner);
+        this.groups.readersChanged(key);
+      } else this.groups.remove(key, clientId);
     }
-    if (this.groups.filtersOf(clientId).length === 0) this.#owners.delete(clientId);
+    if (this.groups.keysOf(clientId).length === 0) this.#owners.delete(clientId);
   }
 }

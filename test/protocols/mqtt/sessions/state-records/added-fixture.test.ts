@@ -1,6 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { decodeApplied } from '../../../../../protocols/mqtt/sessions/state-records/added-record.ts';
+import {
+  decodeApplied,
+  encodeApplied,
+} from '../../../../../protocols/mqtt/sessions/state-records/added-record.ts';
 import {
   decodeDelivery,
   hasHeldCommands,
@@ -37,7 +40,17 @@ it('reads the records of an added and a removed device', () => {
     { filter: 'commands/pump/#', qos: 1, isPrepared: true },
     { filter: 'commands/@all/#', qos: 1, isPrepared: true },
   ]);
-  expect([added!, removed!].map(decodeApplied)).toEqual([7, 'removed']);
+  expect([added!, removed!].map(decodeApplied)).toEqual([{ change: 7 }, { change: 'removed' }]);
+});
+
+it('reads and writes the start of a deferred queue', () => {
+  const [added] = recordsOf('added-device-2.txt');
+  const record = decodeApplied(added!);
+  expect(record).toEqual({
+    change: 7,
+    deferredStart: [{ topicId: '00000000-0000-4000-8000-000000000001', partition: 1, offset: 300 }],
+  });
+  expect(encodeApplied(record)).toEqual(added);
 });
 
 it('reads the count of waiting reconnections after the last subscription', () => {
