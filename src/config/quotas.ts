@@ -28,7 +28,7 @@ const caps = {
 export const quotaSchema = z.strictObject({
   user: name.optional().meta({
     description:
-      'User that the quota applies to. "*": the default for each user. "@devices": the default for each added device.',
+      'User that the quota applies to. "*": the default for each user. "@devices": the default for each added device. Its rates also apply to each user of a customer.',
   }),
   client_id: name.optional().meta({
     description: 'Kafka or MQTT client ID that the quota applies to. "*": the default for each client ID.',

@@ -61,7 +61,7 @@ name = "status"
 name = "commands"
 
 ${topicTables(templates)}# Limits each device, per second, so that one in a loop cannot quickly fill the disk. Faster messages wait.
-# Raise it for a busy gateway with \`polylog quotas set\`.
+# The same limit applies to each user of a customer. Raise it for a busy gateway with \`polylog quotas set\`.
 [[quota]]
 user = "${ALL_DEVICES}"
 producer_byte_rate = "64KiB"

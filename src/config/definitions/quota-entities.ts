@@ -19,15 +19,19 @@ export function entityId({ user, clientId }: QuotaEntity): string {
 }
 
 /** The values of a quota's `user` that select a user, most specific first. */
-export function matchingUsers(user: string, isDevice: boolean): readonly string[] {
-  if (isDevice) return [user, ALL_DEVICES, DEFAULT_NAME];
+export function matchingUsers(user: string, hasDeviceQuota: boolean): readonly string[] {
+  if (hasDeviceQuota) return [user, ALL_DEVICES, DEFAULT_NAME];
   return user === ALL_DEVICES ? [DEFAULT_NAME] : [user, DEFAULT_NAME];
 }
 
 /** The entities that match a client, in Kafka's order of precedence. */
-export function matchingEntities(name: string, clientId: string, isDevice: boolean): readonly QuotaEntity[] {
+export function matchingEntities(
+  name: string,
+  clientId: string,
+  hasDeviceQuota: boolean,
+): readonly QuotaEntity[] {
   return [
-    ...matchingUsers(name, isDevice).flatMap((user) => [
+    ...matchingUsers(name, hasDeviceQuota).flatMap((user) => [
       { user, clientId },
       { user, clientId: DEFAULT_NAME },
       { user },

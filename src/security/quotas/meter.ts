@@ -1,4 +1,6 @@
 // Resolves the quotas of one client and caches its budgets until the quotas change.
+import { qualify, unqualify } from '../../../protocols/access/customers.ts';
+import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
 import type { Clock, Quota, QuotaKey, QuotaMeter } from '../../../protocols/port/index.ts';
 import { entityId, matchingEntities, NAME_LENGTH_MAX } from '../../config/definitions/quota-entities.ts';
 import { BURST_MS, type Budget, type Budgets, DEVICE_BURST_MS } from './budgets.ts';
@@ -26,20 +28,27 @@ export class Meter implements QuotaMeter {
   readonly #clientId: string;
   /** Prefix of the budget IDs. */
   readonly #account: string;
+  readonly #customer: string | undefined;
   /** The client's token bucket for each kind of rate, or null if no quota limits that rate. */
   readonly #budgets = new Map<QuotaKey, Budget | null>();
   #version = -1;
 
-  constructor(source: MeterSource, user: string, clientId: string, account = '') {
+  constructor(source: MeterSource, user: string, clientId: string, account = '', customer?: string) {
     this.#source = source;
+    this.#customer = customer;
     this.#account = account;
     // Bounds the size of budget ids. The extra character keeps a truncated name from matching a quota's name.
     this.#user = user.slice(0, NAME_LENGTH_MAX + 1);
     this.#clientId = clientId.slice(0, NAME_LENGTH_MAX + 1);
   }
 
-  isFor(user: string, clientId: string, account = ''): boolean {
-    return user === this.#user && clientId === this.#clientId && account === this.#account;
+  isFor(user: string, clientId: string, account = '', customer?: string): boolean {
+    return (
+      user === this.#user &&
+      clientId === this.#clientId &&
+      account === this.#account &&
+      customer === this.#customer
+    );
   }
 
   rate(key: QuotaKey): number {
@@ -90,18 +99,22 @@ export class Meter implements QuotaMeter {
   #resolve(key: QuotaKey): Budget | null {
     const source = this.#source;
     const isDevice = source.isDevice(this.#user);
-    for (const entity of matchingEntities(this.#user, this.#clientId, isDevice)) {
+    // A quota names the ID that a customer's client chose, but each customer has its own budget for it.
+    const customer = this.#customer;
+    const chosenId = customer === undefined ? this.#clientId : unqualify(this.#clientId);
+    const ownId = customer === undefined ? chosenId : qualify(customer, chosenId);
+    for (const entity of matchingEntities(this.#user, chosenId, isDevice || customer !== undefined)) {
       const quotaId = entityId(entity);
       const rate = source.find(quotaId)?.rates[key];
       if (rate === undefined) continue;
       // A user quota has one budget per user, a client ID quota one per client ID, and a quota with both one per pair.
       const groupId = entityId({
         user: entity.user === undefined ? undefined : this.#user,
-        clientId: entity.clientId === undefined ? undefined : this.#clientId,
+        clientId: entity.clientId === undefined ? undefined : ownId,
       });
       const { budgets } = source.usage[key];
-      const coversUploads =
-        isDevice && entity.user !== undefined && key !== 'consumer_byte_rate' && this.#account === '';
+      const isDeviceQuota = isDevice ? entity.user !== undefined : entity.user === ALL_DEVICES;
+      const coversUploads = isDeviceQuota && key !== 'consumer_byte_rate' && this.#account === '';
       const burstMs = coversUploads ? DEVICE_BURST_MS : BURST_MS;
       const nowMs = source.clock.monotonic();
       return budgets.get(this.#account + groupId, this.#account + quotaId, rate, nowMs, burstMs);

@@ -2,6 +2,7 @@
 // `auth`.
 
 import * as z from 'zod';
+import { customerOfUser } from '../../../protocols/access/customers.ts';
 import type {
   CapKey,
   Clock,
@@ -111,8 +112,9 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
 
   meter(principal: Principal, clientId: string, account?: string): QuotaMeter {
     if (principal.inProcess === true) return UNLIMITED;
-    if (this.#latestMeter?.isFor(principal.name, clientId, account) !== true)
-      this.#latestMeter = new Meter(this, principal.name, clientId, account);
+    const customer = customerOfUser(principal);
+    if (this.#latestMeter?.isFor(principal.name, clientId, account, customer) !== true)
+      this.#latestMeter = new Meter(this, principal.name, clientId, account, customer);
     return this.#latestMeter;
   }
 

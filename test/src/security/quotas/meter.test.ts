@@ -156,3 +156,16 @@ test("other clients cannot evict a device's budget before it has refilled", () =
   reconnected.charge(KEY, 300_000);
   expect(reconnected.throttle([KEY])).toBe(1);
 });
+
+test("a quota names the client ID that a customer's client chose, and each customer has its own budget", () => {
+  const source = setUp([{ clientId: 'app', rates }]);
+  const meter = (customer: string, user: string, id: string) =>
+    new Meter(source, `${customer}/${user}`, id, '', customer);
+  meter('acme', 'ann', '~acme~app').charge(KEY, 1000);
+  const others = [meter('acme', 'bob', 'app'), meter('borg', 'ann', '~borg~app'), source.meter('u', 'app')];
+  expect(others.map((one) => [one.rate(KEY), one.throttle([KEY])])).toEqual([
+    [1000, 1],
+    [1000, 0],
+    [1000, 0],
+  ]);
+});
