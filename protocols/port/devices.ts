@@ -268,6 +268,8 @@ export interface MqttDeviceAdmin {
    * @param onLimit called for each device that a limit leaves without a session, which is not waited for
    */
   settle(names: readonly string[], onLimit?: (name: string, message: string) => void): Promise<boolean>;
+  /** Finds the new devices whose sessions would not fit, and holds the room for the others until `release`. */
+  reserve(names: readonly string[]): DeviceReservation;
   /** Counts the messages on a device's own topics up to the time of its removal. */
   countLeftovers(name: string, removedAtMs: number): Promise<LeftoverMessages>;
   /** The topics that match a filter and have a retained message. Undefined if some are not loaded. */
@@ -285,4 +287,18 @@ export interface MqttDeviceAdmin {
   deliveries(clientId: string, caller: Principal): Promise<DeviceDeliveries>;
   /** Disconnects the client, and drops the messages of its persistent session. */
   cancel(clientId: string): Promise<Cancellation>;
+}
+
+/** The setting that leaves no room for a device's session. The numbers are in the setting's unit. */
+export interface SessionShortage {
+  readonly setting: 'server.memory_limit' | 'mqtt.sessions_max';
+  /** The value that the other sessions need. */
+  readonly used: number;
+  /** How much more this device needs. */
+  readonly needed: number;
+}
+
+export interface DeviceReservation {
+  readonly refused: ReadonlyMap<string, SessionShortage>;
+  release(): void;
 }

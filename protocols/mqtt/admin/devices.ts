@@ -11,6 +11,7 @@ import type {
   MqttDeviceAdmin,
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
+import { DeviceRoom } from '../fleet/added/device-room.ts';
 import { isUnused } from '../sessions/state-records/session-records.ts';
 import { commandLifetimes } from './command-lifetimes.ts';
 import { cancelForDevice } from './device-cancel.ts';
@@ -44,6 +45,7 @@ export function createDeviceAdmin(
   const { records } = devices.history;
   const ranking = new QueueRanking(context, sizes);
   const missed = new MissedCommands(context);
+  const room = new DeviceRoom(context);
   const overtaken = new OvertakenSessions(context);
 
   /** The sessions of this hub's own bridges are not devices. */
@@ -187,6 +189,7 @@ export function createDeviceAdmin(
         ? { refused: 'no-session' }
         : cancelForDevice(context, clientId),
     denials: async (clientId) => (hub.access.enforced ? directory.denials(clientId) : []),
+    reserve: (names) => room.reserve(names),
     settle: (names, onLimit) => added.settle(names, onLimit),
     countLeftovers: (name, removedAtMs) => countLeftovers(context, name, removedAtMs),
     async retainedTopics(filters) {

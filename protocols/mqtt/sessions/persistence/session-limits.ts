@@ -2,11 +2,12 @@
 import { FairShare, shareRefusal } from '../../../../storage/base/fair-share.ts';
 import { type Owner, ownerOf } from '../../../access/owners.ts';
 import { isLocalBridge } from '../../../mapping/bridge-names.ts';
-import type { Hub, Principal } from '../../../port/index.ts';
+import type { Hub, Principal, SessionShortage } from '../../../port/index.ts';
 import { MqttError } from '../../errors.ts';
 import type { MqttOptions } from '../../options.ts';
 import { REASON } from '../../reason-codes.ts';
 import { loginRuleBytes } from '../../wire/limits/login-rule-limits.ts';
+import { MEMORY_PER_SESSION_BYTE } from '../../wire/limits/memory-limits.ts';
 import { type SessionIndex, sessionBytes } from './session-index.ts';
 
 type SessionLimitOptions = Pick<MqttOptions, 'sessionsMax' | 'sessionBytesTotalMax'>;
@@ -61,6 +62,26 @@ export class SessionLimits {
     if (this.stored.bytes.total > sessionBytesTotalMax * PREPARED_FRACTION)
       throw limitError('memory for sessions');
     return this.admit(owner, owner.name, create);
+  }
+
+  /**
+   * Predicts {@link admitPrepared} for one more session of `bytes`, once the `expected` ones are stored. In a cluster,
+   * it assumes that the nodes coordinate equal numbers of sessions.
+   */
+  shortageAfter(
+    expected: { readonly count: number; readonly bytes: number },
+    bytes: number,
+  ): SessionShortage | undefined {
+    const { sessionsMax, sessionBytesTotalMax } = this.#options;
+    const usedBytes = this.stored.bytes.total + expected.bytes;
+    if (usedBytes + bytes > sessionBytesTotalMax * PREPARED_FRACTION) {
+      const factor = MEMORY_PER_SESSION_BYTE / PREPARED_FRACTION;
+      return { setting: 'server.memory_limit', used: usedBytes * factor, needed: bytes * factor };
+    }
+    const share = PREPARED_FRACTION * Math.max(1, this.#hub.cluster.nodes().length);
+    const count = this.stored.sessions.total + expected.count;
+    if (sessionsMax === 0 || count + 1 <= sessionsMax * share) return undefined;
+    return { setting: 'mqtt.sessions_max', used: count / share, needed: 1 / share };
   }
 
   /** A login replaces the rules that a stored session keeps. @throws MqttError if the new ones do not fit */

@@ -1,6 +1,10 @@
 // Derives the memory limits of the MQTT front end from the memory of the process.
 
 const MIB = 1024 * 1024;
+const SESSION_HEAP_DIVISOR = 4;
+
+/** The bytes of `server.memory_limit` for each byte of stored sessions. The heap gets half of that limit. */
+export const MEMORY_PER_SESSION_BYTE = 2 * SESSION_HEAP_DIVISOR;
 
 export interface MemoryLimits {
   /** Limit on the estimated memory of the retained message index. */
@@ -48,7 +52,7 @@ export function memoryLimits(memory: {
     retainedCacheCountMax: ofHeap(32 * 512),
     lastValueBytesMax: Math.min(ofTotal(6), 1024 * MIB),
     subscriptionBytesTotalMax: ofHeap(6),
-    sessionBytesTotalMax: ofHeap(4),
+    sessionBytesTotalMax: ofHeap(SESSION_HEAP_DIVISOR),
     sessionCacheBytesMax: Math.min(ofHeap(32), 32 * MIB),
     deviceHistoryBytesMax: Math.min(ofHeap(32), 64 * MIB),
     outcomeBytesMax: Math.min(ofTotal(128), 64 * MIB),
