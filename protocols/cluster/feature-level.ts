@@ -15,6 +15,8 @@ export const FEATURE_LEVELS = {
   'customer-names': 11,
   /** An older coordinator would neither open nor cancel a device's deferred queue. */
   'deferred-queues': 11,
+  /** An older node refuses a bridge's view with `undismissed`. */
+  'bridge-losses': 11,
 } as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;

@@ -1,5 +1,6 @@
 // Bridges from the hub to other MQTT brokers. src/config/bridges.ts describes each setting.
 
+import type { LossCounts } from './losses.ts';
 import type { QueueSize } from './mqtt-inspector.ts';
 import type { Partition } from './partition.ts';
 
@@ -74,6 +75,8 @@ export interface BridgeView extends QueueSize {
   readonly sent: number;
   readonly received: number;
   readonly dropped: number;
+  /** Stored until they are dismissed. */
+  readonly losses?: LossCounts;
   readonly lastRefusal?: MessageProblem | undefined;
   readonly failures?: number;
   readonly retrying?: MessageProblem | undefined;
@@ -107,4 +110,8 @@ export interface MqttBridgeAdmin {
   backlog(name: string): Promise<readonly BridgePosition[] | undefined>;
   /** Stores the positions, and reconnects. Rejects like {@link positions}. */
   reset(name: string, positions: readonly BridgePosition[]): Promise<void>;
+  /** Empties the queue of a local session. False if it is not that of a configured bridge. Rejects like {@link positions}. */
+  dropBacklog(clientId: string): Promise<boolean>;
+  /** Durably forgets the bridge's losses, and returns them. Rejects like {@link positions}. */
+  dismiss(name: string): Promise<LossCounts>;
 }

@@ -9,6 +9,7 @@ import type { Cluster } from './cluster.ts';
 import type { Delays } from './delayed.ts';
 import type { Erasures } from './erasures.ts';
 import type { DiskSpace, LogDirs } from './log-dirs.ts';
+import type { Losses } from './losses.ts';
 import type { Mapping } from './mapping.ts';
 import type { Histogram } from './metrics.ts';
 import type {
@@ -121,6 +122,7 @@ export interface Hub extends Security {
   readonly arrivals: Arrivals;
   readonly commandCutoffs: CommandCutoffs;
   readonly erasures: Erasures;
+  readonly losses: Losses;
   readonly settings: HubSettings;
   readonly cluster: Cluster;
   readonly logDirs: LogDirs;

@@ -33,6 +33,7 @@ export type * from './hub.ts';
 export type * from './kafka-admin.ts';
 export type * from './last-values.ts';
 export type * from './log-dirs.ts';
+export type * from './losses.ts';
 export type * from './mapping.ts';
 export type * from './metrics.ts';
 export type * from './mqtt-admin.ts';

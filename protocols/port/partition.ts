@@ -164,6 +164,8 @@ export interface Partition {
   /** Increases whenever compaction rewrites the log. Cached records are stale once this or `leaderEpoch` changes. */
   readonly compactionCount: number;
   readonly deleted: boolean;
+  /** Once the topic is deleted, the last stable offset that this node had seen. */
+  readonly finalOffset?: number | undefined;
   /** Defined while a single node switches the log to another volume. Writers that cannot retry wait for it. Never rejects. */
   readonly reopening?: Promise<void> | undefined;
   /**

@@ -192,7 +192,7 @@ export interface SinkAdmin {
   holds(name: string): readonly SinkHold[];
   /** Treats the held records of these partitions as being at fault, unless the target accepts them at the next attempt. */
   release(name: string, partitions: readonly Partition[]): void;
-  /** The rejected records that were given up without a dead-letter topic, in ascending order. */
+  /** The rejected records that were given up or dead-lettered, in ascending order. */
   givenUp(name: string, partition: Partition): readonly SinkGivenUpRecord[];
   /** Durably queues given-up records to be sent again. Returns their number, or the reason if it failed. */
   redrive(name: string, partitions: readonly Partition[], countMax: number): Promise<number | string>;

@@ -137,8 +137,7 @@ export const sinkSchema = z.strictObject({
     })
     .optional(),
   dead_letter_topic: z.string().max(249).optional().meta({
-    description:
-      'Topic for the records that the target rejects permanently. Unset: the sink remembers them, so that they can be sent again.',
+    description: 'Topic for the records that the target rejects permanently.',
   }),
   decode: z.boolean().prefault(false).meta({
     description:

@@ -38,6 +38,7 @@ import { LazySchemas } from '../features/schemas/registry/lazy-schemas.ts';
 import { SchemaValidation } from '../features/schemas/validation/validation.ts';
 import { databaseOf } from '../topic-index/row-store.ts';
 import { HubTopicIndex } from '../topic-index/topic-index.ts';
+import { StoredLosses } from './backlogs/losses.ts';
 import { createSingleNodeCluster } from './cluster.ts';
 import { StoredCommandCutoffs } from './command-cutoff.ts';
 import { StoredErasures } from './erasures/erasures.ts';
@@ -220,6 +221,7 @@ export class LocalHub implements Hub {
   readonly arrivals: Hub['arrivals'];
   readonly commandCutoffs = new StoredCommandCutoffs();
   readonly erasures: StoredErasures = new StoredErasures(this);
+  readonly losses = new StoredLosses();
   readonly logDirs: HubLogDirs;
   readonly schemas: LazySchemas;
   readonly settings: HubSettings;
@@ -437,6 +439,7 @@ export class LocalHub implements Hub {
     const { clock, arrivals } = this;
     await this.commandCutoffs.open(metaStore, { clock, arrivals });
     await this.erasures.open(metaStore);
+    await this.losses.open(metaStore, clock);
   }
 
   /** Closes the tailers and state tables, but not the stores. Idempotent. */
@@ -446,6 +449,7 @@ export class LocalHub implements Hub {
     this.logDirs.close();
     this.commandCutoffs.close();
     this.erasures.close();
+    this.losses.close();
     this.mapping.redirects.close();
     for (const tailer of this.#tailers) tailer.close();
     for (const table of this.#tables) table.close();

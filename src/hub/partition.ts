@@ -70,6 +70,7 @@ export class HubPartition implements Partition {
   /** Set in a cluster, until the topic is deleted. */
   proxy: LeaderProxy | undefined = undefined;
   reopening: Promise<void> | undefined = undefined;
+  finalOffset: number | undefined = undefined;
   /** In the order of their stamps. A change of role ends them. */
   reservations: readonly StampReservation[] = NO_RESERVATIONS;
   expeditedEnd = 0;
@@ -255,6 +256,7 @@ export class HubPartition implements Partition {
   }
 
   markDeleted(): void {
+    this.finalOffset ??= this.lastStableOffset;
     if (this.#log !== undefined) detach(this.#log);
     this.#log = undefined;
     this.#writableLog = undefined;

@@ -13,7 +13,7 @@ import type { OpenNode } from './node.ts';
 
 /** Adds the admin interfaces whose types the port cannot name. */
 export interface Admins extends ServiceAdmins {
-  readonly backlogs?: Pick<Backlogs, 'list'> | undefined;
+  readonly backlogs?: Pick<Backlogs, 'list' | 'forwarders'> | undefined;
   readonly erasures?: ErasureService | undefined;
   readonly backups?: Backups | undefined;
   readonly continuousBackup?: ContinuousBackup | undefined;

@@ -124,6 +124,7 @@ export const METRICS = {
     'Times that delivery stopped waiting for the earlier records of a stalled partition',
   ),
   mqtt_bridge_connected: gauge('1 if the bridge is connected to its remote broker', 'bridge'),
+  mqtt_bridge_lost: gauge('Lost messages that have not been dismissed', 'bridge'),
   mqtt_bridge_queued: gauge('Messages that the bridge has yet to send; at times an upper bound', 'bridge'),
   mqtt_bridge_held: gauge('Messages that the bridge holds because the remote broker accepts none', 'bridge'),
   mqtt_bridge_takeovers: gauge('Connections that another client took over in the last ten minutes', 'bridge'),

@@ -5,7 +5,7 @@ const FOLDER = 'src/admin/monitoring';
 
 const CONDITIONS: Record<string, string> = {
   'backlog-given-up':
-    'In the last seven days, a node deleted [spared records](storage.md#backlogs-of-bridges-and-sinks) because space was short',
+    'A node deleted [spared records](storage.md#backlogs-of-bridges-and-sinks) because space was short. Dismiss them',
   'erasure-stalled':
     'An [erasure](../operations/customers.md#erasing-a-device) waits, for example for a stopped node, an open transaction, a repair or disk space',
   'backlog-spared':
@@ -22,6 +22,7 @@ const CONDITIONS: Record<string, string> = {
   'bridge-filter-refused': 'The remote broker refuses a subscription',
   'bridge-held':
     'The remote broker refuses every message, for example because a write rule is missing, or the link keeps cutting an upload',
+  'bridge-dropping': 'A bridge has [lost messages](../guides/bridges.md#losses). Dismiss them',
   'bridge-overtaken': 'Deleted records may have held messages for a bridge that is still disconnected',
   'bridge-retrying': 'The remote broker refuses a message for now, or does not acknowledge it',
   'bridge-taken-over': "Another client has connected with a bridge's client ID three times in ten minutes",

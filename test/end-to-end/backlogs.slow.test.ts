@@ -13,6 +13,7 @@ import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
 import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
 import { eventually } from '../helpers/wait.ts';
+import { captureCommand } from '../src/cli/run-command.ts';
 import { publish, reloadSinks, sinkToml, untilView } from '../src/features/sinks/sink-hub.ts';
 import { bridgeTo, LISTENER, reaches } from './bridge-fixture.ts';
 
@@ -26,6 +27,8 @@ const VALUES = Array.from({ length: 100 }, (_, at) => String(at));
 const problemsOf = async ({ adminUrl }: TestHub) => (await fetch(`${adminUrl}/api/v1/problems`)).text();
 const untilListed = (hub: TestHub, text: RegExp) =>
   eventually(async () => expect(await problemsOf(hub)).toMatch(text));
+const command = async ({ adminUrl }: TestHub, line: string) =>
+  (await captureCommand(line, '', { environment: { POLYLOG_ADMIN: adminUrl } })).out;
 const logOf = ({ broker }: TestHub, topic = 'plant') => broker.hub.topics.partition(topic, 0)!;
 const untilStart = (hub: TestHub, offset: number, topic = 'plant') =>
   eventually(() => expect(logOf(hub, topic).logStartOffset).toBe(offset));
@@ -152,7 +155,7 @@ describe('a bridge', () => {
     await untilListed(node.hub, /held for bridge ..up..: 100,/);
   });
 
-  test('that has lost messages is listed across a restart, until it connects', async () => {
+  test('that has lost messages is listed across a restart and a connection, until that is dismissed', async () => {
     const limit = '[topics.config]\n"retention.ms" = "7d"\n';
     const unaffected = bridgeTo(1, 'out = ["yard/#"]').replace('"up"', '"idle"');
     const node = await startNode(limit + unaffected + bridgeTo(1, 'out = ["plant/#"]'));
@@ -166,6 +169,9 @@ describe('a bridge', () => {
     await node.restart(limit + bridgeTo(centre.hub.mqttPort, 'out = ["plant/#"]'));
     await reaches(node.hub, { state: 'connected', queued: 0, sent: 0 });
     await eventually(async () => expect(await problemsOf(node.hub)).not.toContain('bridge-overtaken'));
+    await untilListed(node.hub, /bridge ..up.. has not forwarded some messages/);
+    await command(node.hub, 'bridges dismiss up');
+    expect(await problemsOf(node.hub)).not.toContain('bridge-dropping');
   });
 });
 
@@ -221,7 +227,7 @@ describe('when space is short', () => {
     await untilListed(hub, /held for sink ..out..: 4,/);
     if (limit === 'the disk') limitDisk([path], 5.5);
     for (let count = 0; count < 3; count++) await publishOld(hub.broker.hub, 'fresh', 0, RECORD_BYTES);
-    await untilListed(hub, /had forwarded them: 2"/);
+    await untilListed(hub, /had forwarded them: 2\./);
     await untilListed(hub, /held for sink ..out..: 2,/);
     expect(['a', 'b', 'fresh'].map((topic) => logOf(hub, topic).logStartOffset)).toEqual([1, 1, 0]);
     const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
@@ -229,7 +235,35 @@ describe('when space is short', () => {
     expect(metrics).toMatch(/backlog_spared_bytes [1-9]/);
     endpoint.answer = () => 200;
     await untilView(hub.broker, 'out', { written: 2, lost: 2 });
+    expect(await command(hub, 'sinks dismiss out')).toBe('Records dismissed: 2.\n');
+    expect(await problemsOf(hub)).not.toContain('backlog-given-up');
   });
+
+  test.each(['during', 'after'])(
+    "a bridge's given-up records are listed until a dismissal %s the outage",
+    async (when) => {
+      const out = 'out = ["a/#", "b/#"]';
+      const node = await startNode(TOPICS + bridgeTo(1, out));
+      await holdFour(node.hub);
+      await untilListed(node.hub, /held for bridge ..up..: 4,/);
+      limitDisk([node.path], 2.5);
+      await untilListed(node.hub, /had forwarded them: 2\./);
+      node.clock.skip(8 * DAY_MS);
+      await node.restart();
+      const dismiss = async () => {
+        expect(await command(node.hub, 'status')).toContain('had forwarded them: 2.');
+        expect(await command(node.hub, 'bridges dismiss up')).toBe('Lost messages dismissed: 2.\n');
+        expect(await problemsOf(node.hub)).not.toMatch(/backlog-given-up|bridge-dropping|bridge-overtaken/);
+      };
+      if (when === 'during') await dismiss();
+      const centre = await startNode();
+      await node.restart(TOPICS + bridgeTo(centre.hub.mqttPort, out));
+      await reaches(node.hub, { state: 'connected', sent: 2, lag: 0 });
+      if (when === 'after') await dismiss();
+      await node.restart();
+      expect(await problemsOf(node.hub)).not.toMatch(/backlog-given-up|bridge-dropping/);
+    },
+  );
 
   test('a measurement from before another node has freed space deletes nothing', async () => {
     const endpoint = await startTarget();
@@ -325,11 +359,13 @@ describe('when space is short', () => {
       const leaders = () => ['a', 'b'].map((topic) => cluster.leaderOf(topic));
       const short = cluster.nodes.find((node) => !leaders().includes(node))!;
       limitDisk([diskOf(short)], 3.5);
-      await untilListed(short, /had forwarded them: 1"/);
+      await untilListed(short, /had forwarded them: 1\./);
       await eventually(async () => expect(await spared()).toBe(3));
 
       await owner.stop();
       await cluster.settled();
+      for (const node of cluster.nodes)
+        expect((await problemsOf(node)).match(/had forwarded them: 1\./g)).toHaveLength(1);
       endpoint.answer = () => 200;
       await eventually(() =>
         expect(endpoint.records.map(({ topic, offset }) => `${topic}${offset}`).sort()).toEqual([

@@ -4,10 +4,19 @@
 import type { IConnackPacket } from 'mqtt-packet';
 import { RetryTimer } from '../../../storage/base/retry-timer.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
-import type { BridgeOptions, BridgePosition, BridgeView, MetricSink, Timer } from '../../port/index.ts';
+import type {
+  BridgeOptions,
+  BridgePosition,
+  BridgeView,
+  LossCounts,
+  MetricSink,
+  Timer,
+} from '../../port/index.ts';
+import { countLost } from '../../records/losses.ts';
 import { REASON } from '../reason-codes.ts';
 import type { LocalClient } from '../server/system/local-client.ts';
 import { NEVER_EXPIRES } from '../sessions/state-records/session-records.ts';
+import { BridgeLosses } from './bridge-losses.ts';
 import { Crossing } from './crossing.ts';
 import type { Exchanges } from './exchanges.ts';
 import { remoteClientId } from './identity.ts';
@@ -38,6 +47,7 @@ export class Bridge {
   readonly #incoming: Crossing;
   readonly #outgoing: Crossing;
   readonly #session: LocalSession;
+  readonly #losses: BridgeLosses;
   readonly #subscriptions: RemoteSubscriptions;
   readonly #retainedCheck: RetainedCheck;
   #queue = new SendQueue();
@@ -66,6 +76,7 @@ export class Bridge {
     this.#incoming = new Crossing(hub, options, 'in');
     this.#outgoing = new Crossing(hub, options, 'out');
     this.#session = new LocalSession(host, options, this.#outgoing);
+    this.#losses = new BridgeLosses(context, options, this.#session.clientId, this.#outgoing);
     this.#qos = new RemoteQos(hub, options);
     this.#subscriptions = new RemoteSubscriptions(hub, options, this.#incoming.filters, this.#qos);
     this.#retainedCheck = new RetainedCheck({
@@ -85,6 +96,7 @@ export class Bridge {
   async start(): Promise<void> {
     // The first attempt repeats a failed preparation and reports the error.
     await this.#session.prepare().catch(() => undefined);
+    this.#losses.start();
     await this.#sampleLag();
     this.#beginAttempt();
   }
@@ -93,6 +105,7 @@ export class Bridge {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#retryTimer.cancel();
+    this.#losses.stop();
     this.#lagTimer?.cancel();
     this.#endConnection?.(new Error('The bridge was stopped'));
     await this.#attempt;
@@ -108,6 +121,19 @@ export class Bridge {
       this.#queue = new SendQueue();
       return this.#session.move(positions);
     });
+  }
+
+  /** Drops the queued messages. The session stays, so that it misses no later one. */
+  async dropBacklog(): Promise<void> {
+    const positions = await this.positions();
+    await this.reset(positions.map(({ partition }) => ({ partition, offset: partition.lastStableOffset })));
+  }
+
+  /** Durably forgets the losses so far, and returns them. */
+  async dismiss(): Promise<LossCounts> {
+    if (this.#status.state === 'connected') await this.#sampleLag();
+    else await this.#whileStopped(() => this.#session.skipDeleted());
+    return this.#losses.dismiss();
   }
 
   async view(): Promise<BridgeView> {
@@ -127,13 +153,14 @@ export class Bridge {
       ...this.#backlog,
       sent: this.#outgoing.forwarded,
       received: this.#incoming.forwarded,
-      dropped: drops.reduce((sum, count) => sum + count),
+      dropped: drops.reduce((sum, count) => sum + count, this.#losses.pendingCount),
+      losses: this.#losses.counts,
       lastRefusal,
       failures: this.#outgoing.failures,
       retrying: this.#queue.hasSuspects ? this.#outgoing.lastFailure : undefined,
       held: heldCount > 0 ? { count: heldCount, ...this.#outgoing.lastFailure! } : undefined,
       takeovers: this.#recentTakeovers().length,
-      droppedOffline: this.#outgoing.dropped.offline,
+      droppedOffline: this.#outgoing.dropped.offline + this.#losses.pendingCount,
       qosLimit: this.#qos.limit,
       throttledRate: this.#pacer.throttledRate,
       refusedFilters: this.#subscriptions.refused,
@@ -149,6 +176,7 @@ export class Bridge {
     sink.add('mqtt_bridge_held', this.#queue.heldCount, { bridge });
     sink.add('mqtt_bridge_takeovers', this.#recentTakeovers().length, { bridge });
     sink.add('mqtt_bridge_lag', this.#backlog.lag, { bridge });
+    sink.add('mqtt_bridge_lost', countLost(this.#losses.counts), { bridge });
     sink.add('mqtt_bridge_queued', this.#backlog.queued, { bridge });
     sink.add('mqtt_bridge_send_failures_total', this.#outgoing.failures, { bridge });
     sink.add('mqtt_bridge_throttled', Number(this.#pacer.throttledRate !== undefined), { bridge });
@@ -240,7 +268,7 @@ export class Bridge {
         ({ properties = {} }) => isHub(properties),
         () => false,
       ),
-      onQos0Lost: () => this.#incoming.dropped.offline++,
+      onQos0Lost: () => this.#incoming.drop('offline'),
     });
     remote.onMessage = (message, oversizeBytes) => {
       this.#retainedCheck.note(message);
@@ -376,7 +404,10 @@ export class Bridge {
   /** Metrics are collected synchronously, but the position of an offline session is on disk. */
   async #sampleLag(): Promise<void> {
     // An unreadable session also fails the next attempt, which reports it.
-    this.#backlog = await this.#session.measureLag().catch(() => this.#backlog);
+    this.#backlog = await this.#session
+      .measureLag((view) => this.#losses.noteQueue(view))
+      .catch(() => this.#backlog);
+    await this.#losses.refresh();
     this.#lagTimer?.cancel();
     if (this.#isStopped) return;
     this.#lagTimer = this.#host.context.hub.clock.setTimer(

@@ -1,11 +1,12 @@
 // The configured bridges. In a cluster, each runs on the node that coordinates its local session.
 import { isDeepStrictEqual } from 'node:util';
 import { withDeadline } from '../../../storage/base/timeout.ts';
-import { BRIDGE_CLIENT_ID_PREFIX } from '../../mapping/bridge-names.ts';
+import { BRIDGE_CLIENT_ID_PREFIX, isBridgeSession } from '../../mapping/bridge-names.ts';
 import type {
   BridgeOptions,
   BridgePosition,
   BridgeView,
+  LossCounts,
   MetricSink,
   MqttBridgeAdmin,
   Timer,
@@ -43,7 +44,7 @@ export class Bridges implements MqttBridgeAdmin {
 
   async close(): Promise<void> {
     const { hub, sessions } = this.#host.context;
-    this.#closing ??= withDeadline(hub.clock, sessions.stopWaitMs, this.run([]));
+    this.#closing ??= withDeadline(hub.clock, sessions.stopWaitMs, this.#stopAll());
     await this.#closing;
   }
 
@@ -71,8 +72,25 @@ export class Bridges implements MqttBridgeAdmin {
     return this.#exclusively(name, (bridge) => bridge.reset(positions));
   }
 
+  async dropBacklog(clientId: string): Promise<boolean> {
+    if (!isBridgeSession(this.#configured, clientId)) return false;
+    await this.#exclusively(clientId.slice(BRIDGE_CLIENT_ID_PREFIX.length), (bridge) => bridge.dropBacklog());
+    return true;
+  }
+
+  dismiss(name: string): Promise<LossCounts> {
+    return this.#exclusively(name, (bridge) => bridge.dismiss());
+  }
+
   collect(sink: MetricSink): void {
     for (const bridge of this.#running.values()) bridge.collect(sink);
+  }
+
+  async #stopAll(): Promise<void> {
+    const wasRunning = this.#running.size > 0;
+    await this.run([]);
+    // Like a crash, a failure forgets only the latest losses.
+    if (wasRunning) await this.#host.context.hub.losses.store().catch(() => {});
   }
 
   #exclusively<Result>(name: string, work: (bridge: Bridge) => Promise<Result>): Promise<Result> {

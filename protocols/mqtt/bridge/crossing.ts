@@ -1,13 +1,15 @@
 // One direction of a bridge: selects and renames messages, breaks loops, and counts the outcomes.
 import { VIA_PROPERTY } from '../../mapping/bridge-names.ts';
 import { matchesAny, matchesFilter } from '../../mapping/topic-filter.ts';
-import type { BridgeDirection, BridgeOptions, Hub, MessageProblem } from '../../port/index.ts';
+import type { BridgeDirection, BridgeOptions, Hub, LossCounts, MessageProblem } from '../../port/index.ts';
 import { PROPERTY } from '../wire/packets/properties.ts';
 import { loopMarkers } from './identity.ts';
 import { type Message, type Property, textProperty } from './message.ts';
 
 const TOPIC_BYTES_MAX = 65_535;
 const REPORTED_TOPIC_LENGTH_MAX = 1024;
+
+type DropReason = keyof Crossing['dropped'];
 
 export class Crossing {
   readonly direction: BridgeDirection;
@@ -49,13 +51,13 @@ export class Crossing {
     const topic = this.targetTopic(message.topic);
     // A session can hold messages for filters that are no longer configured, and "prefix/#" also matches "prefix".
     if (!message.topic.startsWith(this.#sourcePrefix) || !matchesAny(this.filters, message.topic)) {
-      this.dropped.unmatched++;
+      this.drop('unmatched');
       return undefined;
     }
     if (topic === '' || Buffer.byteLength(topic) > TOPIC_BYTES_MAX)
       return this.refuse(message, 'The topic is empty or too long once its prefix is replaced');
     if (this.#hasCrossed(message, this.direction) || this.isEcho(message)) {
-      this.dropped.loop++;
+      this.drop('loop');
       return undefined;
     }
     const properties = message.properties.filter(
@@ -79,7 +81,7 @@ export class Crossing {
 
   /** Reports a message that the target will never accept. Retrying it would block all later messages. */
   refuse(message: Message, reason: string): undefined {
-    this.dropped.refused++;
+    this.drop('refused');
     this.lastRefusal = this.#describe(message, reason);
     const { direction, topic } = this.lastRefusal;
     this.#hub.log.warn('mqtt-bridge-message-refused', {
@@ -88,6 +90,19 @@ export class Crossing {
       topic,
       reason,
     });
+  }
+
+  /** Counts dropped messages, and stores those that are losses. */
+  drop(reason: DropReason, count = 1): void {
+    this.dropped[reason] += count;
+    const isInbound = this.direction === 'in';
+    // The remote session can still have a subscription whose messages the owner no longer wants.
+    if (reason === 'loop' || (isInbound && reason === 'unmatched')) return;
+    this.lose({ [isInbound ? 'refused' : reason]: count });
+  }
+
+  lose(counts: LossCounts): void {
+    this.#hub.losses.add({ kind: 'bridge', name: this.#bridge.name }, counts);
   }
 
   noteFailure(message: Message, reason: string): void {

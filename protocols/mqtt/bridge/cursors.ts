@@ -23,6 +23,15 @@ export function includeInFlight(session: Session, cursors: readonly BridgePositi
   }));
 }
 
+/** Moves the cursors past the records that the log no longer has, so that those do not count as lost. */
+export function skipDeleted(session: Session): void {
+  for (const { source, offset } of session.lag!.queueCursors()) {
+    if (offset >= source.partition.logStartOffset) continue;
+    session.lag!.moveCursor(source, source.partition.logStartOffset);
+    session.noteSkipped(source);
+  }
+}
+
 /** The session's next write stores the new cursors. Delivery stays paused until it connects again. */
 export function moveCursors(
   dispatchers: Dispatchers,

@@ -10,6 +10,7 @@ import type {
   BridgeView,
   MqttSubscriberAdmin,
   Principal,
+  SubscriberView,
 } from '../../port/index.ts';
 import { lagFrom } from '../../records/lag.ts';
 import type { ConnectedClient, Context } from '../client.ts';
@@ -17,11 +18,12 @@ import { isFailure } from '../reason-codes.ts';
 import { failureReason, LocalClient, MQTT_5 } from '../server/system/local-client.ts';
 import type { Forwarder } from '../sessions/live/forwarder.ts';
 import type { Session } from '../sessions/live/session.ts';
+import { canStoreRemainder } from '../sessions/persistence/stored-remainders.ts';
 import { NEVER_EXPIRES } from '../sessions/state-records/session-records.ts';
 import { PACKET_TYPE } from '../wire/packets/framing.ts';
 import type { QoS } from '../wire/packets/publish.ts';
 import type { Crossing } from './crossing.ts';
-import { includeInFlight, moveCursors } from './cursors.ts';
+import { includeInFlight, moveCursors, skipDeleted } from './cursors.ts';
 import { Exchanges } from './exchanges.ts';
 import { decodePacket, PacketSplitter, type RawPacket } from './raw-packets.ts';
 
@@ -56,7 +58,7 @@ export class LocalSession {
   readonly #outboundFilters: readonly string[];
   readonly #qos: 0 | 1;
   readonly #forwarder: Forwarder;
-  readonly #dropped: Crossing['dropped'];
+  readonly #crossing: Crossing;
   /** The QoS 0 messages between the session and the relay. Undefined without a relay, since other clients discard them. */
   #unreadQos0Count: number | undefined;
   #retainedPendingFilters: readonly string[] = [];
@@ -64,26 +66,24 @@ export class LocalSession {
   #hasPrefixedId: boolean | undefined;
   #isRetainedCheckDue = false;
 
-  constructor(
-    host: BridgeHost,
-    { name, qos, storeAndForward = false }: BridgeOptions,
-    { filters, dropped }: Crossing,
-  ) {
+  constructor(host: BridgeHost, { name, qos, storeAndForward = false }: BridgeOptions, crossing: Crossing) {
+    const { filters } = crossing;
     this.clientId = BRIDGE_CLIENT_ID_PREFIX + name;
     this.#host = host;
     this.#outboundFilters = filters;
     this.#qos = qos === 0 ? 0 : 1;
-    this.#dropped = dropped;
+    this.#crossing = crossing;
     this.#forwarder = {
       storeAndForward,
       qosMax: 1,
       onDropped(reason, count) {
-        if (filters.length > 0) dropped[reason] += count;
+        if (filters.length > 0) crossing.drop(reason, count);
       },
       onSentAtQos0: () => {
-        if (this.#unreadQos0Count === undefined) dropped.offline++;
+        if (this.#unreadQos0Count === undefined) crossing.drop('offline');
         else this.#unreadQos0Count++;
       },
+      onUnknownLoss: () => crossing.lose({ unknown: 1 }),
     };
     host.context.forwarders.set(this.clientId, this.#forwarder);
   }
@@ -114,7 +114,10 @@ export class LocalSession {
     else client.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: [topic] });
   }
 
-  /** Makes the stored subscriptions equal the filters, so that messages queue even if the remote broker is down. */
+  /**
+   * Makes the stored subscriptions equal the filters, so that messages queue even if the remote broker is down. The
+   * messages of a removed filter stay queued, and {@link Crossing} drops those that no current filter matches.
+   */
   async prepare(): Promise<void> {
     const { sessions } = this.#host.context;
     await sessions.settled(this.clientId);
@@ -132,11 +135,13 @@ export class LocalSession {
     if (added.length + removed.length === 0) return;
     const client = this.#connect(1);
     try {
+      await skipUntil(client, 'connack');
       if (added.length > 0) {
         this.#subscribe(client, added, RETAIN_HANDLING.OMIT);
         await skipUntil(client, 'suback');
       }
-      if (removed.length > 0) {
+      // Otherwise the filters stay subscribed until a later connection.
+      if (removed.length > 0 && canStoreRemainder(this.#requireSession(), removed)) {
         client.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: removed });
         await skipUntil(client, 'unsuback');
       }
@@ -152,7 +157,7 @@ export class LocalSession {
     const packets = localPackets(client);
     // The first packet is CONNACK.
     const exchanges = packets.next().then(() => {
-      if (this.#liveSession() === undefined) throw sessionFailure(undefined);
+      this.#requireSession();
       return new Exchanges(this.#host.context.clients.get(this.clientId) as ConnectedClient);
     });
     return { client, packets, exchanges, receiveMaximum };
@@ -160,8 +165,7 @@ export class LocalSession {
 
   /** Includes the retained messages of new filters. */
   startDelivery({ client, receiveMaximum }: LocalLink, qosMax: QoS, addsRecordTimes: boolean): void {
-    const session = this.#liveSession();
-    if (session === undefined) throw sessionFailure(undefined);
+    const session = this.#requireSession();
     this.#forwarder.qosMax = qosMax === 2 ? 2 : 1;
     if (addsRecordTimes) session.perClient.recordTimeOf = (timestampMs) => timestampMs;
     session.openWindow(Math.min(receiveMaximum, this.#host.context.options.inflightMax));
@@ -182,7 +186,7 @@ export class LocalSession {
 
   /** Resolves when the session's position is on disk. */
   async disconnect(client: LocalClient): Promise<void> {
-    this.#dropped.offline += this.#unreadQos0Count ?? 0;
+    this.#crossing.drop('offline', this.#unreadQos0Count ?? 0);
     this.#unreadQos0Count = undefined;
     const stream = client.brokerStream;
     if (!stream.destroyed) await new Promise((resolve) => stream.once('close', resolve).destroy());
@@ -197,14 +201,21 @@ export class LocalSession {
   }
 
   /** Durably moves the offline session's cursors, and returns all its positions. */
-  async move(positions: readonly BridgePosition[]): Promise<BridgePosition[]> {
+  move(positions: readonly BridgePosition[]): Promise<BridgePosition[]> {
+    return this.#change((session) => moveCursors(this.#host.context.dispatchers, session, positions));
+  }
+
+  /** Durably moves the offline session's cursors past the deleted records. */
+  async skipDeleted(): Promise<void> {
+    await this.#change(skipDeleted);
+  }
+
+  async #change(change: (session: Session) => void): Promise<BridgePosition[]> {
     await this.prepare();
     const client = this.#connect(1);
     try {
       await skipUntil(client, 'connack');
-      const session = this.#liveSession();
-      if (session === undefined) throw sessionFailure(undefined);
-      moveCursors(this.#host.context.dispatchers, session, positions);
+      change(this.#requireSession());
       // UNSUBACK follows the write of the session's state, even if there is no such subscription.
       client.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: ['$bridge/reset'] });
       await skipUntil(client, 'unsuback');
@@ -221,14 +232,21 @@ export class LocalSession {
     return session?.durable === undefined || session.closed ? undefined : session;
   }
 
-  async measureLag(): Promise<Pick<BridgeView, 'lag' | 'queued' | 'queuedIsEstimate'>> {
+  #requireSession(): Session {
+    const session = this.#liveSession();
+    if (session === undefined) throw sessionFailure(undefined);
+    return session;
+  }
+
+  /** @param onRead called with the session's queue, unless there is no session */
+  async measureLag(
+    onRead: (view: SubscriberView) => void,
+  ): Promise<Pick<BridgeView, 'lag' | 'queued' | 'queuedIsEstimate'>> {
     const { context, subscribers } = this.#host;
     await context.sessions.settled(this.clientId);
-    const {
-      positions = [],
-      queued = 0,
-      queuedIsEstimate = false,
-    } = (await subscribers.read(this.clientId)) ?? {};
+    const view = await subscribers.read(this.clientId);
+    if (view !== undefined) onRead(view);
+    const { positions = [], queued = 0, queuedIsEstimate = false } = view ?? {};
     const inflight =
       context.clients.get(this.clientId)?.session?.inflightCount ??
       context.sessions.summaryOf(this.clientId)?.inFlightCount ??

@@ -164,7 +164,7 @@ export class Outbound {
           );
       }
     }
-    crossing.dropped.offline += queue.suspend();
+    crossing.drop('offline', queue.suspend());
     this.#onProgress?.();
   }
 
@@ -203,7 +203,7 @@ export class Outbound {
       if (source.qos === 0) onQos0Read();
       // QoS 0 has no window, and must not keep a probe out of the queue.
       if (source.qos === 0 && queue.isFullOfQos0) {
-        crossing.dropped.congested++;
+        crossing.drop('congested');
         continue;
       }
       const message = this.#translate(source);

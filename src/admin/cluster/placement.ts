@@ -53,6 +53,9 @@ const TRANSACTION: OnOwner = {
     coordinatorOf(target, 'transaction', transaction),
 };
 const CLIENT: OnOwner = { ownerOf: (target, { client }: { client: string }) => nodeOfClient(target, client) };
+const BRIDGE: OnOwner = {
+  ownerOf: (target, { bridge }: { bridge: string }) => nodeOfClient(target, BRIDGE_CLIENT_ID_PREFIX + bridge),
+};
 const CONSUMER: OnOwner = {
   ownerOf: (target, { protocol, id }: Consumer) =>
     protocol === 'kafka' ? coordinatorOf(target, 'group', id) : nodeOfClient(target, id),
@@ -97,6 +100,7 @@ const SCOPED_OPERATIONS: ReadonlySet<string> = new Set([
   'getMqttClient',
   'getMqttSession',
   'disconnectMqttClient',
+  'endMqttSession',
 ]);
 
 /** Whether the handler itself refreshes any offsets that it needs, so that other topics do not delay it. */
@@ -151,6 +155,10 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
     priorityOf: ({ connected }) => Number(connected),
   }),
   getMqttSession: CLIENT,
+  endMqttSession: {
+    ownerOf: (target, { client }: { client: string }) =>
+      client.startsWith(BRIDGE_CLIENT_ID_PREFIX) ? nodeOfClient(target, client) : target.hub.cluster.nodeId,
+  },
   listMqttSubscriptions: list<SubscriptionView>({
     // MQTT strings cannot contain U+0000.
     keyOf: ({ clientId, filter }) => `${clientId}\0${filter}`,
@@ -164,10 +172,8 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
     keyOf: ({ name }) => name,
     priorityOf: ({ nodeId }) => Number(nodeId !== undefined),
   }),
-  resetMqttBridge: {
-    ownerOf: (target, { bridge }: { bridge: string }) =>
-      nodeOfClient(target, BRIDGE_CLIENT_ID_PREFIX + bridge),
-  },
+  resetMqttBridge: BRIDGE,
+  dismissMqttBridgeLosses: BRIDGE,
 
   getDelayQueue: DELAY_LEADER,
   listDelayedMessages: DELAY_LEADER,

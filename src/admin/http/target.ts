@@ -24,7 +24,7 @@ export interface AdminTarget {
   readonly recovery: Pick<Recovery, 'durationMs' | 'recoveredBytes'>;
   readonly storeCounters: Readonly<StoreCounters>;
   readonly startedAtMs: number;
-  readonly backlogs?: Pick<Backlogs, 'list'> | undefined;
+  readonly backlogs?: Pick<Backlogs, 'list' | 'forwarders'> | undefined;
   readonly erasures?: ErasureService | undefined;
   readonly backups?: Backups | undefined;
   readonly continuousBackup?: Pick<ContinuousBackup, 'status' | 'keepPoint' | 'storeLedger'> | undefined;

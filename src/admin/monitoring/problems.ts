@@ -7,7 +7,7 @@ import { reservedNames } from '../../../protocols/mapping/device-templates.ts';
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
 import { getsReceipts } from '../../../protocols/mapping/receipts.ts';
 import { keyAdvice } from '../../../protocols/mapping/unmatched-keys.ts';
-import type { Principal } from '../../../protocols/port/index.ts';
+import type { ForwarderName, Principal } from '../../../protocols/port/index.ts';
 import { ignoredHeadersOf } from '../../../protocols/writes/header-checks.ts';
 import { ageMs, systemTimeMs } from '../../../storage/base/wall-time.ts';
 import { TRIAL_NOTICE } from '../../backup/outputs.ts';
@@ -16,6 +16,7 @@ import { formatSource } from '../../config/sources.ts';
 import { heaviestWriters, type LocatedWriter } from '../../security/quotas/heaviest-writers.ts';
 import { formatWait } from '../format-wait.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { describeLosses } from '../mqtt/bridge-losses.ts';
 import { clockProblem } from '../node/clock.ts';
 import { partitionHealth } from '../node/cluster.ts';
 import { sharedAddressProblems } from '../node/shared-addresses.ts';
@@ -148,6 +149,7 @@ export async function nodeProblems(context: CheckContext): Promise<Problem[]> {
 
 /** Every node finds the same problems here. */
 export function* clusterProblems(target: AdminTarget): Generator<Problem> {
+  yield* givenUpBacklogs(target);
   const { hub } = target;
   const { multiNode } = hub.cluster;
   if (multiNode === undefined) return;
@@ -506,6 +508,13 @@ async function* bridges({ target: { hub, messaging } }: CheckContext): AsyncGene
       );
     for (const { filter } of refusedFilters)
       yield warning('bridge-filter-refused', `bridge "${name}" cannot subscribe to "${filter}"`, link);
+    const losses = describeLosses(bridge.losses ?? {});
+    if (losses.length > 0)
+      yield warning(
+        'bridge-dropping',
+        `bridge "${name}" has not forwarded some messages: ${losses.join('; ')}. To clear this, run: polylog bridges dismiss ${name}`,
+        link,
+      );
   }
 }
 
@@ -528,10 +537,18 @@ async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> {
         link,
       );
     const { lost, deadLetters } = sink.undismissed;
-    const counts = [
+    // Only the node that runs the sink lists its losses.
+    const { topicDeleted = 0, unknown = 0 } =
+      state === 'waiting' ? {} : target.hub.losses.of({ kind: 'sink', name });
+    const rejected = [
       deadLetters > 0 && `${deadLetters} dead-lettered`,
-      givenUp > 0 && `${givenUp} rejected, which "polylog sinks redrive ${name}" sends again`,
-      lost > 0 && `${lost} lost to retention or a limit`,
+      givenUp > 0 && `${givenUp} rejected`,
+    ].filter(Boolean);
+    const counts = [
+      rejected.length > 0 && `${rejected.join(' and ')}, which "polylog sinks redrive ${name}" sends again`,
+      lost > topicDeleted && `${lost - topicDeleted} lost to retention or a limit`,
+      topicDeleted > 0 && `${topicDeleted} in deleted topics`,
+      unknown > 0 && 'an unknown number in a topic that was deleted while the sink was not running',
     ].filter(Boolean);
     if (counts.length > 0)
       yield warning(
@@ -551,21 +568,26 @@ function* stalledErasures({ target: { erasures } }: CheckContext): Generator<Pro
 }
 
 async function* backlogs({ target }: CheckContext): AsyncGenerator<Problem> {
-  for (const { kind, name, spared, sparedBytes, givenUp } of (await target.backlogs?.list()) ?? []) {
-    const link = kind === 'sink' ? pageLink('sinks') : pageLink('mqtt', { tab: 'bridges' });
-    if (spared > 0)
-      yield warning(
-        'backlog-spared',
-        `records past their retention are held for ${kind} "${name}": ${spared}, in ${formatMib(sparedBytes)}. The oldest are deleted when space is short`,
-        link,
-      );
-    if (givenUp > 0)
-      yield warning(
-        'backlog-given-up',
-        `records were deleted for space before ${kind} "${name}" had forwarded them: ${givenUp}`,
-        link,
-      );
+  for (const { kind, name, spared, sparedBytes } of (await target.backlogs?.list()) ?? []) {
+    yield warning(
+      'backlog-spared',
+      `records past their retention are held for ${kind} "${name}": ${spared}, in ${formatMib(sparedBytes)}. The oldest are deleted when space is short`,
+      forwarderLink(kind),
+    );
   }
+}
+
+function* givenUpBacklogs({ hub, backlogs }: AdminTarget): Generator<Problem> {
+  for (const { kind, name } of backlogs?.forwarders ?? []) {
+    const { space } = hub.losses.of({ kind, name });
+    if (space === undefined) continue;
+    const message = `records were deleted for space before ${kind} "${name}" had forwarded them: ${space}. To clear this, run: polylog ${kind}s dismiss ${name}`;
+    yield warning('backlog-given-up', message, forwarderLink(kind));
+  }
+}
+
+function forwarderLink(kind: ForwarderName['kind']): string {
+  return kind === 'sink' ? pageLink('sinks') : pageLink('mqtt', { tab: 'bridges' });
 }
 
 function* delayedMessages({ target: { hub } }: CheckContext): Generator<Problem> {

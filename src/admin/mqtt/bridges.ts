@@ -1,7 +1,9 @@
-// The routes that list and reset the bridges to other MQTT brokers.
+// The routes that list and reset the bridges to other MQTT brokers, and dismiss their losses.
 
 import * as z from 'zod';
-import type { BridgeView } from '../../../protocols/port/index.ts';
+import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
+import type { BridgeView, MqttBridgeAdmin } from '../../../protocols/port/index.ts';
+import { countLost } from '../../../protocols/records/losses.ts';
 import { cursorResetBody, cursorResetResult, resetCursors, selectTopics } from '../groups/cursor-reset.ts';
 import { RESET_BODY_BYTES_MAX } from '../groups/reset-target.ts';
 import { requireAccess } from '../http/access.ts';
@@ -10,6 +12,9 @@ import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { count, errorResponses, optionalQueueFields } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { describeLosses } from './bridge-losses.ts';
+
+const bridgeParams = z.strictObject({ bridge: z.string().max(64) });
 
 const messageProblem = z.strictObject({
   direction: z.enum(['in', 'out']),
@@ -58,7 +63,10 @@ const bridgeSchema = z
     takeovers: count
       .optional()
       .meta({ description: 'Connections that another client took over in the last ten minutes.' }),
-    droppedOffline: count.optional().meta({ description: 'The dropped QoS 0 messages of past outages.' }),
+    droppedOffline: count.optional().meta({ description: 'The dropped QoS 0 messages of outages.' }),
+    undismissed: z.strictObject({ lost: count, hasUnknownLoss: z.boolean() }).optional().meta({
+      description: 'Lost messages, which are stored and listed as a problem until they are dismissed.',
+    }),
     throttledRate: count
       .optional()
       .meta({ description: 'Messages per second, while the remote broker keeps the rate below `rate_max`.' }),
@@ -120,6 +128,14 @@ const resetSchema = cursorResetResult.meta({
   ],
 });
 
+const dismissalSchema = z.strictObject({ count }).meta({
+  id: 'MqttBridgeDismissal',
+  description: 'The number of lost messages that were dismissed.',
+  examples: [{ count: 1920 }],
+});
+
+export type BridgeDismissal = z.output<typeof dismissalSchema>;
+
 export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mqtt/bridges', {
     config: { role: 'viewer', errorCodes: [] },
@@ -134,11 +150,19 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
       const { hub, messaging } = target;
       requireAccess(hub.access, request.principal, 'describe', 'cluster', hub.cluster.clusterId);
       const views = (await messaging?.bridges.list()) ?? [];
-      const items = views.map(({ qosLimit, ...view }) => ({
-        ...view,
-        error: view.error ?? null,
-        notes: [...notesOf(view, qosLimit)],
-      }));
+      const items = views.map((view) => {
+        const { qosLimit: _, losses, ...fields } = view;
+        const undismissed = losses && {
+          lost: countLost(losses),
+          hasUnknownLoss: losses.unknown !== undefined,
+        };
+        return {
+          ...fields,
+          ...(allowsFeature(hub.cluster, 'bridge-losses') && { undismissed }),
+          error: view.error ?? null,
+          notes: [...notesOf(view)],
+        };
+      });
       return paginate(items, ({ name }) => name, request.query);
     },
   });
@@ -151,7 +175,7 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
       summary:
         "Move a bridge's outbound cursors, to send messages again or to skip them. Out-of-range offsets are clamped.",
       tags: ['mqtt'],
-      params: z.strictObject({ bridge: z.string().max(64) }),
+      params: bridgeParams,
       body: resetBody,
       response: { 200: resetSchema, ...errorResponses },
     },
@@ -166,8 +190,7 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
       };
       const result = await resetCursors(target.hub, principal, body, {
         async read() {
-          if (!(await bridges?.list())?.some((view) => view.name === name))
-            throw new AdminError('not_found', `${subject} is not configured`, { field: 'bridge' });
+          await requireBridge(bridges, name);
           return selectTopics(subject, await bridges!.positions(name).catch(unavailable), body.topics);
         },
         write: (positions) => bridges!.reset(name, positions).catch(unavailable),
@@ -175,17 +198,45 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
       return { name, ...result };
     },
   });
+
+  server.post('/api/v1/mqtt/bridges/:bridge(^.+)::dismiss', {
+    config: { role: 'operator', errorCodes: ['not_found', 'not_ready'] },
+    schema: {
+      operationId: 'dismissMqttBridgeLosses',
+      summary: 'Stop listing the messages that a bridge has lost so far. Its backlog stays.',
+      tags: ['mqtt'],
+      params: bridgeParams,
+      response: { 200: dismissalSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { bridge: name } }) => {
+      const { hub, messaging } = target;
+      requireAccess(hub.access, principal, 'alter-configs', 'cluster', hub.cluster.clusterId);
+      await requireBridge(messaging?.bridges, name);
+      const losses = await messaging!.bridges.dismiss(name).catch((cause: Error) => {
+        const message = `the losses of bridge "${name}" cannot be dismissed: ${cause.message}`;
+        throw new AdminError('not_ready', message, { hint: 'retry', cause });
+      });
+      return { count: countLost(losses) };
+    },
+  });
 }
 
-function* notesOf(view: BridgeView, qosLimit: number | undefined): Generator<string> {
+/** @throws AdminError */
+async function requireBridge(bridges: MqttBridgeAdmin | undefined, name: string): Promise<void> {
+  if (!(await bridges?.list())?.some((view) => view.name === name))
+    throw new AdminError('not_found', `bridge "${name}" is not configured`, { field: 'bridge' });
+}
+
+function* notesOf(view: BridgeView): Generator<string> {
+  const { losses = {}, qosLimit } = view;
+  const causes = [...(losses.space ? [`${losses.space} deleted for space`] : []), ...describeLosses(losses)];
+  if (causes.length > 0) yield `Undismissed losses: ${causes.join('; ')}`;
   const { refusedFilters = [], retrying, throttledRate, lastRefusal, retainedCheck: check } = view;
   for (const { filter, reason } of refusedFilters) yield `Filter "${filter}" is refused: ${reason}`;
   if (view.held)
     yield `Held messages: ${view.held.count}. Sending "${view.held.topic}" failed: ${view.held.reason}`;
   if (view.takeovers)
     yield `Takeovers by a client with the same ID in the last ten minutes: ${view.takeovers}`;
-  if (view.droppedOffline)
-    yield `QoS 0 messages dropped during outages: ${view.droppedOffline}. store_and_forward = true queues them`;
   if (qosLimit !== undefined) yield `Limited to QoS ${qosLimit} by the remote broker`;
   if (retrying) yield `Resending singly after "${retrying.topic}" failed: ${retrying.reason}`;
   if (throttledRate !== undefined) yield `Throttled to ${throttledRate} messages per second`;

@@ -108,15 +108,18 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
     config: { role: 'operator', errorCodes: ['not_found', 'storage'] },
     schema: {
       operationId: 'endMqttSession',
-      summary: 'Delete a session, first disconnecting its client with reason code 0x98.',
+      summary:
+        'Delete a session, first disconnecting its client with reason code 0x98. A configured bridge loses only its backlog.',
       tags: ['mqtt'],
       params: clientParams,
       response: { 204: z.null().meta({ description: 'The session was deleted.' }), ...errorResponses },
     },
     handler: async (request, reply) => {
-      const { sessions } = requireMqttAdmin(target, request.principal, 'alter-configs');
+      const { sessions, bridges } = requireMqttAdmin(target, request.principal, 'alter-configs');
       const { client: clientId } = request.params;
-      const result = await sessions.end(clientId);
+      const result =
+        (await bridges.dropBacklog(clientId).catch((error: Error) => error)) ||
+        (await sessions.end(clientId));
       if (result === false) throw sessionNotFoundError(clientId);
       if (result !== true) throw new AdminError('storage', `failed to delete the session: ${result.message}`);
       reply.code(204);

@@ -1,4 +1,4 @@
-// Routes for the records that a sink gave up without a dead-letter topic.
+// Routes for the records that a sink gave up or dead-lettered.
 import * as z from 'zod';
 import type { Operation, Partition, Principal } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
@@ -22,7 +22,7 @@ const givenUpSchema = z
   })
   .meta({
     id: 'SinkGivenUpRecord',
-    description: 'A record that a sink gave up without a dead-letter topic.',
+    description: 'A record that a sink gave up or dead-lettered.',
   });
 
 const givenUpPage = pageSchema(givenUpSchema, 'SinkGivenUpPage', 'A page of given-up records.');
@@ -82,7 +82,7 @@ export function sinkGivenUpRoutes(server: HttpServer, target: AdminTarget): void
     config: { role: 'viewer', errorCodes: ['not_found', 'not_ready'] },
     schema: {
       operationId: 'listSinkGivenUp',
-      summary: 'List the records that a sink gave up without a dead-letter topic.',
+      summary: 'List the records that a sink gave up or dead-lettered.',
       tags,
       params: sinkParams,
       querystring: pageQuery.omit({ search: true }),
@@ -144,7 +144,8 @@ export function sinkGivenUpRoutes(server: HttpServer, target: AdminTarget): void
     config: { role: 'operator', errorCodes: ['not_found', 'not_ready'] },
     schema: {
       operationId: 'redriveSink',
-      summary: 'Send the records that a sink gave up again, in the topics that the caller may read.',
+      summary:
+        'Send the records that a sink gave up or dead-lettered again, in the topics that the caller may read.',
       tags,
       params: sinkParams,
       querystring: z.strictObject({

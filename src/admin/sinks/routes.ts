@@ -32,9 +32,13 @@ const sinkSchema = z
       description: 'Offsets still to be read, including filtered records. Null until the sink has started.',
     }),
     written: count,
-    deadLettered: count.meta({ description: 'Rejected records that were written to the dead-letter topic.' }),
+    deadLettered: count.meta({
+      description:
+        'Rejected records that were written to the dead-letter topic, unless a redrive has delivered them.',
+    }),
     skipped: count.meta({
-      description: 'Rejected records that were given up without a dead-letter topic. At least `givenUp`.',
+      description:
+        'Rejected records that were given up without a dead-letter topic, unless a redrive has delivered them. At least `givenUp`.',
     }),
     lost: count.meta({
       description:

@@ -124,7 +124,7 @@ export function addSinkCommands(cli: CommandLine): void {
       ),
     );
 
-  addAdminCommand(sinks, 'given-up', 'list the records that a sink gave up without a dead-letter topic', [
+  addAdminCommand(sinks, 'given-up', 'list the records that a sink gave up or dead-lettered', [
     'sinks given-up warehouse',
   ])
     .argument('<sink>')
@@ -140,7 +140,7 @@ export function addSinkCommands(cli: CommandLine): void {
       ),
     );
 
-  addAdminCommand(sinks, 'redrive', 'send the given-up records of a sink again', [
+  addAdminCommand(sinks, 'redrive', 'send the given-up and dead-lettered records of a sink again', [
     'sinks redrive warehouse',
     'sinks redrive warehouse --limit 10',
   ])

@@ -3,6 +3,7 @@
 import { RULES_KEY } from '../../../protocols/mapping/history.ts';
 import { REDIRECTS_PREFIX } from '../../../protocols/mapping/redirects.ts';
 import { counterKeyOf, type MetaEntry } from '../../../storage/index.ts';
+import { LOSSES_PREFIX } from '../../hub/backlogs/losses.ts';
 import { COMMANDS_PREFIX } from '../../hub/command-cutoff.ts';
 import { RESTORED_RETENTION_KEY } from '../../hub/restore-records.ts';
 import {
@@ -63,11 +64,11 @@ export function singleNodeMetadata(entries: readonly MetaEntry[], nodeId: number
 
 /**
  * Equal for two states of the metadata only if topics, users, rules and quotas were constant between them. Counters,
- * redirects and the facts about commands are left out: a later state only skips IDs, makes readers search another topic, or
- * keeps expired commands expired.
+ * redirects, losses and the facts about commands are left out: a later state only skips IDs, makes readers search another
+ * topic, lists later losses, or keeps expired commands expired.
  */
 export function contentVersion(entries: readonly MetaEntry[]): string {
-  const omitted = [counterKeyOf(''), REDIRECTS_PREFIX, COMMANDS_PREFIX];
+  const omitted = [counterKeyOf(''), REDIRECTS_PREFIX, COMMANDS_PREFIX, LOSSES_PREFIX];
   const content = entries.filter(
     ({ key }) =>
       key === CATALOG_KEY || !(CLUSTER_ONLY.test(key) || omitted.some((prefix) => key.startsWith(prefix))),

@@ -1,10 +1,10 @@
 import { bridgeState } from '../../admin/forwarder-states.ts';
 import type { BridgeItem } from '../../admin/mqtt/bridges.ts';
-import { path } from '../api/client.ts';
+import { path, send } from '../api/client.ts';
 import { ResetCursors } from '../consumers/reset-offsets.tsx';
 import { formatCount, formatQueued } from '../format/numbers.ts';
 import { link } from '../state/route.ts';
-import { Action } from '../ui/dialog.tsx';
+import { Action, Confirm } from '../ui/dialog.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
@@ -50,10 +50,21 @@ const COLUMNS: Column<BridgeItem>[] = [
   { title: 'Drops', class: 'number', cell: (bridge) => formatCount(bridge.dropped) },
   {
     title: '',
-    cell: ({ name }) => (
-      <Action label="Reset" title={`Reset ${name}`} kind="quiet">
-        {(close) => <ResetCursors url={path`mqtt/bridges/${name}:reset`} close={close} />}
-      </Action>
+    cell: ({ name, undismissed }) => (
+      <>
+        {(undismissed?.hasUnknownLoss || Boolean(undismissed?.lost)) && (
+          <Confirm
+            label="Dismiss losses"
+            kind="quiet"
+            onConfirm={() => send('POST', path`mqtt/bridges/${name}:dismiss`)}
+          >
+            Stop reporting the messages that <b>{name}</b> has lost so far? Its backlog stays.
+          </Confirm>
+        )}
+        <Action label="Reset" title={`Reset ${name}`} kind="quiet">
+          {(close) => <ResetCursors url={path`mqtt/bridges/${name}:reset`} close={close} />}
+        </Action>
+      </>
     ),
   },
 ];

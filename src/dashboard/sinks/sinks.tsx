@@ -105,20 +105,24 @@ function Remedies({
 }: SinkItem) {
   const url = path`sinks/${name}`;
   const text = `Stop reporting ${plural(deadLetters, 'dead letter')}? They stay in their topic.`;
+  const review = (
+    <Action label="Review" title={`Given-up records of ${name}`} kind="quiet">
+      {(close) => <GivenUpRecords sink={name} close={close} />}
+    </Action>
+  );
   return (
     <>
       {givenUp > 0 && (
         <div class="wrap">
           <Badge tone="warning">{formatCount(givenUp)} given up</Badge>
-          <Action label="Review" title={`Given-up records of ${name}`} kind="quiet">
-            {(close) => <GivenUpRecords sink={name} close={close} />}
-          </Action>
+          {review}
           <Dismiss url={url} label="Dismiss" kind="quiet" select={() => givenUpRecords(url)} />
         </div>
       )}
       {deadLetters > 0 && (
         <div class="wrap">
           <Badge tone="warning">{plural(deadLetters, 'dead letter')}</Badge>
+          {givenUp === 0 && review}
           <Dismiss url={url} label="Dismiss" kind="quiet" select={() => ({ text, deadLetters })} />
         </div>
       )}

@@ -21,10 +21,10 @@ export class GivenUp<Cause = DeadLetterCause> {
   /** The pages that have gained or lost a record since {@link takeChanges}. */
   readonly #grown = new Set<number>();
   readonly #shrunk = new Set<number>();
-  readonly #onForgotten: () => void;
+  readonly #onForgotten: (offset: number) => void;
 
   /** @param onForgotten called for each record that is lost to a limit or to retention */
-  constructor(runs: readonly StoredRun<Cause>[] = [], onForgotten = (): void => {}) {
+  constructor(runs: readonly StoredRun<Cause>[] = [], onForgotten: (offset: number) => void = () => {}) {
     this.#onForgotten = onForgotten;
     for (const [firstOffset, lastOffset, deliveryCount, cause] of runs)
       for (let offset = firstOffset; offset <= lastOffset; offset++)
@@ -75,14 +75,15 @@ export class GivenUp<Cause = DeadLetterCause> {
   }
 
   forgetOldest(): void {
-    if (this.delete(this.#records.keys().next().value ?? -1)) this.#onForgotten();
+    const offset = this.#records.keys().next().value ?? -1;
+    if (this.delete(offset)) this.#onForgotten(offset);
   }
 
   /** Forgets the records that the log no longer has. Returns whether there were any. */
   forgetOutside(startOffset: number, endOffset: number): boolean {
     const { size } = this;
     for (const offset of this.#records.keys())
-      if ((offset < startOffset || offset >= endOffset) && this.delete(offset)) this.#onForgotten();
+      if ((offset < startOffset || offset >= endOffset) && this.delete(offset)) this.#onForgotten(offset);
     return this.size < size;
   }
 

@@ -4,7 +4,8 @@
 //   <sink>                        {"topics": [...]}, the patterns to which `from` has been applied
 //   <sink>/<topic ID>/<partition> {"offset": 7, "start": 0, "isReset": true, "restore": 100003, "lost": 2, "deadLetters": 1}
 //   #<sink>                       {"sinceMs": 1790000000000}, while the sink is paused
-//   !<sink>/<topic ID>/<partition>/<page> [[first, last, 0 if due or else 1, reason], ...], the given-up records
+//   !<sink>/<topic ID>/<partition>/<page> [[first, last, state, reason], ...], the given-up records. The state is 0 if
+//                                 they are due and otherwise 1, plus 2 if they have dead letters
 import type { Hub, Partition, StateRecord, StateTable } from '../../../protocols/port/index.ts';
 import { inBatches } from '../queues/state-writer.ts';
 import type { GivenUpRuns } from './undelivered.ts';
@@ -28,7 +29,7 @@ export interface Cursor {
   readonly targetMax?: number;
   /** The records lost since the last dismissal. Negative if that included deleted offsets which the cursor has yet to pass. */
   readonly lost?: number;
-  /** The dead letters written since the last dismissal. */
+  /** The undismissed dead letters whose records are not remembered. */
   readonly deadLetters?: number;
 }
 
@@ -112,12 +113,12 @@ export class CursorTable {
     await this.#write(sink, [stateRecord(PAUSE_PREFIX + sink, pause)]);
   }
 
-  cursorOf(sink: string, partition: Partition): Cursor | undefined {
+  cursorOf(sink: string, partition: CursorChange[0]): Cursor | undefined {
     return this.#entriesOf(sink)?.get(cursorKey(sink, partition)) as Cursor | undefined;
   }
 
   /** In ascending order. */
-  givenUpOf(sink: string, partition: Partition): GivenUpRuns {
+  givenUpOf(sink: string, partition: CursorChange[0]): GivenUpRuns {
     return [...this.#pagesOf(sink, partition).values()].flat().sort(([left], [right]) => left - right);
   }
 
@@ -131,6 +132,8 @@ export class CursorTable {
 
   /** Commits the changes in order, and then the patterns. A null cursor is deleted. Throws if a write fails. */
   async write(sink: string, changes: readonly CursorChange[], patterns?: readonly string[]): Promise<void> {
+    // The losses of a deleted topic replace its cursor.
+    if (changes.some(([, cursor]) => cursor === null)) await this.#hub.losses.store();
     const records = changes.flatMap(([partition, cursor, pages]) => {
       const key = cursorKey(sink, partition);
       const changedPages = cursor === null ? this.#pagesOf(sink, partition) : (pages ?? []);

@@ -3,6 +3,7 @@
 
 import type {
   Hub,
+  LossCounts,
   Partition,
   SinkDismissal,
   SinkHold,
@@ -130,7 +131,9 @@ export class PartitionCopier {
       ...(this.#restore > 0 && { restore: this.#restore }),
       ...(this.#storesTargetMax && { targetMax: this.#targetOffsetMax }),
       ...(this.undelivered.lostCount !== 0 && { lost: this.undelivered.lostCount }),
-      ...(this.undelivered.deadLetterCount > 0 && { deadLetters: this.undelivered.deadLetterCount }),
+      ...(this.undelivered.forgottenLetterCount > 0 && {
+        deadLetters: this.undelivered.forgottenLetterCount,
+      }),
     };
   }
 
@@ -141,6 +144,12 @@ export class PartitionCopier {
       0,
       undelivered.lostCount + countOffsets(partition, this.#offset, partition.logStartOffset),
     );
+  }
+
+  /** The undelivered records, once the topic has been deleted. */
+  get finalLosses(): LossCounts {
+    const { partition, undelivered } = this;
+    return undelivered.afterDeletion(countOffsets(partition, this.#offset, partition.finalOffset ?? 0));
   }
 
   /** The cursor that the target last confirmed. Undefined if it has none, or if the partition will be reopened anyway. */
@@ -180,9 +189,8 @@ export class PartitionCopier {
   dismiss(wanted: SinkLosses, records?: SinkDismissal['records']): SinkLosses & { readonly givenUp: number } {
     const { undelivered } = this;
     const lost = Math.min(wanted.lost, this.lostCount);
-    const deadLetters = Math.min(wanted.deadLetters, undelivered.deadLetterCount);
     undelivered.lostCount -= lost;
-    undelivered.deadLetterCount -= deadLetters;
+    const deadLetters = undelivered.dismissDeadLetters(wanted.deadLetters);
     const givenUp = undelivered.dismiss(records);
     if (lost + deadLetters + givenUp > 0) this.#context.onMoved(this);
     return { lost, deadLetters, givenUp };
@@ -392,7 +400,7 @@ export class PartitionCopier {
     if (offset <= partition.highWatermark) return false;
     const stale = await this.#context.hub.cluster.multiNode?.dataPlane.refreshOffsets(partition.topic);
     if (stale?.includes(partition)) throw unreadable(partition, 'it has no available leader');
-    return offset > partition.highWatermark;
+    return offset > partition.highWatermark && !partition.deleted;
   }
 
   #warnOfLostTail(offset: number): void {
@@ -453,7 +461,7 @@ export class PartitionCopier {
       else {
         const error = await this.#sender.resend(writer, { records: [record], nextOffset: this.#offset });
         if (error === undefined) {
-          status.counters.written++;
+          status.redeliver(undelivered.hasDeadLetter(offset));
           undelivered.finish(offset, 'delivered');
           this.#moveTo(writer, this.#offset);
         } else {
@@ -475,13 +483,10 @@ export class PartitionCopier {
     const { hub, options, status } = this.#context;
     const reason = errorText(error, options.target);
     const topic = this.#context.deadLetterTopicOf(this.partition);
-    if (topic === undefined) {
-      this.undelivered.add(record.offset, error.summary, this.#context.isAtGivenUpLimit());
-      await this.#storeUndelivered(writer);
-    } else {
+    if (topic !== undefined)
       await writeDeadLetter(hub, topic, { sink: options.name, source: this.partition, record, reason });
-      this.undelivered.deadLetterCount++;
-    }
+    this.undelivered.add(record.offset, error.summary, this.#context.isAtGivenUpLimit(), topic !== undefined);
+    await this.#storeUndelivered(writer);
     await this.#jumpTo(writer, record.offset + 1);
     this.#sender.suspects.remove();
     status.reject(this.partition, record.offset, { reason, summary: error.summary }, topic);

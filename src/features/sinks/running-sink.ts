@@ -2,6 +2,7 @@
 // The copiers of a paused sink send nothing, but still account for its positions and undelivered records.
 
 import type {
+  ForwarderName,
   Hub,
   Partition,
   SinkDismissal,
@@ -140,9 +141,12 @@ export class RunningSink {
   undelivered(): SinkLosses & { readonly givenUp: number; readonly due: number } {
     const copiers = [...this.#copiers.values()].map(({ copier }) => copier);
     const due = sum(copiers, ({ undelivered }) => undelivered.dueCount);
-    const givenUp = sum(copiers, ({ undelivered }) => undelivered.size) - due;
-    const deadLetters = sum(copiers, ({ undelivered }) => undelivered.deadLetterCount);
-    return { givenUp, due, deadLetters, lost: sum(copiers, ({ lostCount }) => lostCount) };
+    const givenUp = sum(copiers, ({ undelivered }) => undelivered.givenUpCount);
+    const stored = this.#parts.hub.losses.of(this.#name);
+    const deadLetters =
+      sum(copiers, ({ undelivered }) => undelivered.deadLetterCount) + (stored.deadLetters ?? 0);
+    const lost = sum(copiers, ({ lostCount }) => lostCount) + (stored.topicDeleted ?? 0);
+    return { givenUp, due, deadLetters, lost };
   }
 
   givenUp(partition: Partition): SinkGivenUpRecord[] {
@@ -173,8 +177,20 @@ export class RunningSink {
       deadLetters -= forgotten.deadLetters;
       count += forgotten.lost + forgotten.deadLetters + forgotten.givenUp;
     }
-    await this.#storing.run();
-    return count;
+    const { losses } = this.#parts.hub;
+    const stored = losses.of(this.#name);
+    const topicDeleted = Math.min(lost, stored.topicDeleted ?? 0);
+    deadLetters = Math.min(deadLetters, stored.deadLetters ?? 0);
+    losses.dismiss(this.#name, { topicDeleted, deadLetters });
+    // The offsets that were given up for space are among the lost ones.
+    if (this.undelivered().lost === 0) losses.dismiss(this.#name, { space: stored.space ?? 0 });
+    if (only === undefined) losses.dismiss(this.#name, { unknown: stored.unknown ?? 0 });
+    await Promise.all([this.#storing.run(), losses.store()]);
+    return count + topicDeleted + deadLetters;
+  }
+
+  get #name(): ForwarderName {
+    return { kind: 'sink', name: this.options.name };
   }
 
   async #startWithRetries(onFailure: () => void): Promise<void> {
@@ -252,6 +268,9 @@ export class RunningSink {
       );
       const done = copier.run().then(() => {
         if (!partition.deleted) return;
+        // Otherwise the cursor stays, and the next start finds the loss.
+        if (this.isOwner && !this.#aborting.isCancelled)
+          context.hub.losses.add(this.#name, copier.finalLosses);
         this.#copiers.delete(partition);
         this.#destinations.delete(partition.topicId);
         this.#attempts.forget(partition.topic);

@@ -7,6 +7,8 @@ type Phase = Exclude<SinkView['state'], 'retrying'>;
 
 export class SinkStatus {
   readonly counters = { written: 0, deadLettered: 0, skipped: 0, lost: 0, looped: 0, failures: 0 };
+  /** The rejected records that a redrive has delivered. The view subtracts them, but the metrics must not fall. */
+  readonly #redelivered = { deadLettered: 0, skipped: 0 };
   readonly #countsSinceMs: number;
   readonly #hub: Pick<Hub, 'clock' | 'log'>;
   readonly #sink: string;
@@ -30,6 +32,8 @@ export class SinkStatus {
       sinceMs: this.#sinceMs,
       error,
       ...this.counters,
+      deadLettered: this.counters.deadLettered - this.#redelivered.deadLettered,
+      skipped: this.counters.skipped - this.#redelivered.skipped,
       countsSinceMs: this.#countsSinceMs,
       lastError: this.#lastError,
       lastRejection: this.#lastRejection,
@@ -82,6 +86,13 @@ export class SinkStatus {
       reason: summary,
       deadLetterTopic,
     });
+  }
+
+  redeliver(hasDeadLetter: boolean): void {
+    const counter = hasDeadLetter ? 'deadLettered' : 'skipped';
+    this.counters.written++;
+    // The record may have been rejected before the counters started.
+    if (this.#redelivered[counter] < this.counters[counter]) this.#redelivered[counter]++;
   }
 
   lose(source: Partition, fromOffset: number, toOffset: number): void {

@@ -225,6 +225,8 @@ export class Sinks implements SinkAdmin {
       const table = this.#table;
       if (table?.epochOf(name) === undefined)
         return { problem: 'The cursors are loading, or have no leader.' };
+      const { losses } = this.#hub;
+      losses.dismiss({ kind: 'sink', name }, losses.of({ kind: 'sink', name }));
       return table.delete(name).then(
         (wasStored) => (wasStored ? 'deleted' : 'unknown'),
         (error: Error) => ({ problem: error.message }),

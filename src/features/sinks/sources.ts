@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Hub, Partition, SinkOptions, TopicView } from '../../../protocols/port/index.ts';
 import type { CursorChange, CursorTable } from './cursor-table.ts';
+import { Undelivered } from './undelivered.ts';
 
 export function isSource({ topics, deadLetterTopic }: SinkOptions, topic: TopicView): boolean {
   return !topic.internal && topic.name !== deadLetterTopic && matchesAny(topics, topic.name);
@@ -47,7 +48,12 @@ export async function initializeCursors(hub: Hub, sink: SinkOptions, table: Curs
     changes.push([partition, { offset, start: offset }]);
   }
   for (const partition of isCurrent ? table.partitionsOf(sink.name) : []) {
-    if (hub.topics.getById(partition.topicId) === undefined) changes.push([partition, null]);
+    if (hub.topics.getById(partition.topicId) !== undefined) continue;
+    // The topic was deleted while the sink was not running, so its end is unknown.
+    const { lost = 0, deadLetters } = table.cursorOf(sink.name, partition)!;
+    const losses = new Undelivered(table.givenUpOf(sink.name, partition), lost, deadLetters).afterDeletion(0);
+    hub.losses.add({ kind: 'sink', name: sink.name }, { ...losses, unknown: 1 });
+    changes.push([partition, null]);
   }
   await table.write(sink.name, changes, hasNewPatterns ? sink.topics : undefined);
 }

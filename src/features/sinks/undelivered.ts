@@ -1,32 +1,37 @@
-// The records of one partition that a sink has not delivered: those that it gave up without a dead-letter topic, which
-// the log still has, and counts of the others. A given-up record is always below the sink's cursor.
+// The records of one partition that a sink has not delivered: those that it gave up or dead-lettered, which the log still
+// has, and counts of the others. A remembered record is always below the sink's cursor.
+import type { LossCounts } from '../../../protocols/port/index.ts';
 import { GivenUp, type GivenUpRecord } from '../queues/given-up.ts';
 import type { StoredRun } from '../queues/lane.ts';
 
 /** The cause is the summary of the rejection, which never quotes the record. */
 export type GivenUpRuns = readonly StoredRun<string>[];
 
-/** The stored delivery counts of a record that waits to be sent again, and of one that does not. */
-const [DUE, GIVEN_UP] = [0, 1];
+/** The bits of a record's stored delivery count. A record without `GIVEN_UP` is due to be sent again. */
+const [GIVEN_UP, DEAD_LETTERED] = [1, 2];
 const REASON_LENGTH_MAX = 200;
 
 export class Undelivered {
   /** See `Cursor.lost`. */
   lostCount: number;
-  deadLetterCount: number;
+  /** See `Cursor.deadLetters`. */
+  forgottenLetterCount: number;
   readonly #records: GivenUp<string>;
   /** In the order in which they are sent. */
   #due: Set<number>;
+  /** The records that have a dead letter. */
+  readonly #letters: Set<number>;
   /** No record is at or above this offset. */
   #endOffset: number;
   #startOffset = 0;
   readonly #changedPages = new Set<number>();
 
-  constructor(runs: GivenUpRuns, lostCount: number, deadLetterCount = 0) {
+  constructor(runs: GivenUpRuns, lostCount: number, forgottenLetterCount = 0) {
     this.lostCount = lostCount;
-    this.deadLetterCount = deadLetterCount;
-    this.#records = new GivenUp(runs, () => this.lostCount++);
-    this.#due = this.#findDue();
+    this.forgottenLetterCount = forgottenLetterCount;
+    this.#records = new GivenUp(runs, (offset) => this.#onLost(offset));
+    this.#due = this.#find(GIVEN_UP, false);
+    this.#letters = this.#find(DEAD_LETTERED, true);
     this.#endOffset = (this.#records.list().at(-1)?.offset ?? -1) + 1;
   }
 
@@ -39,53 +44,84 @@ export class Undelivered {
     return this.#due.size;
   }
 
+  /** The records that are neither due nor dead-lettered. */
+  get givenUpCount(): number {
+    return this.size - this.#due.size - this.#waitingLetterCount;
+  }
+
+  /** The dead letters whose records are not due. */
+  get deadLetterCount(): number {
+    return this.forgottenLetterCount + this.#waitingLetterCount;
+  }
+
+  get #waitingLetterCount(): number {
+    return this.#letters.size - [...this.#due].filter((offset) => this.#letters.has(offset)).length;
+  }
+
   get nextDue(): number | undefined {
     return this.#due.values().next().value;
   }
 
+  hasDeadLetter(offset: number): boolean {
+    return this.#letters.has(offset);
+  }
+
   /** The records that are not due, in ascending order. */
   list(): GivenUpRecord<string>[] {
-    return this.#records.list().filter(({ deliveryCount }) => deliveryCount !== DUE);
+    return this.#records.list().filter(({ deliveryCount }) => deliveryCount & GIVEN_UP);
   }
 
   /** @param displacesOldest whether the sink has reached its limit */
-  add(offset: number, reason: string, displacesOldest = false): void {
-    const { lostCount } = this;
+  add(
+    offset: number,
+    reason: string,
+    displacesOldest = false,
+    hasDeadLetter = this.hasDeadLetter(offset),
+  ): void {
     this.#due.delete(offset);
-    this.#records.add({ offset, deliveryCount: GIVEN_UP, cause: reason.slice(0, REASON_LENGTH_MAX) });
+    if (hasDeadLetter) this.#letters.add(offset);
+    const deliveryCount = hasDeadLetter ? GIVEN_UP | DEAD_LETTERED : GIVEN_UP;
+    this.#records.add({ offset, deliveryCount, cause: reason.slice(0, REASON_LENGTH_MAX) });
     this.#endOffset = Math.max(this.#endOffset, offset + 1);
     if (displacesOldest) this.#records.forgetOldest();
-    if (this.lostCount > lostCount) this.#pruneDue();
   }
 
   /** Makes the oldest records due, and returns their number. */
   redrive(countMax: number): number {
     const records = this.list().slice(0, countMax);
-    for (const record of records) this.#records.add({ ...record, deliveryCount: DUE });
-    this.#due = this.#findDue();
+    for (const record of records)
+      this.#records.add({ ...record, deliveryCount: record.deliveryCount & DEAD_LETTERED });
+    this.#due = this.#find(GIVEN_UP, false);
     return records.length;
   }
 
-  /** Ends a due record, because the target has accepted it or the log lacks it. */
+  /** Ends a record, because the target has accepted it or the log lacks it. */
   finish(offset: number, as: 'delivered' | 'lost'): void {
+    if (this.#records.delete(offset) && as === 'lost') this.#onLost(offset);
     this.#due.delete(offset);
-    if (this.#records.delete(offset) && as === 'lost') this.lostCount++;
+    this.#letters.delete(offset);
   }
 
   /** Forgets those of the records that are not due, and returns their number. */
   dismiss(records: readonly { readonly offset: number }[] = this.list()): number {
-    let count = 0;
-    for (const { offset } of records) if (!this.#due.has(offset) && this.#records.delete(offset)) count++;
-    return count;
+    const { size } = this;
+    for (const { offset } of records) if (!this.#due.has(offset)) this.finish(offset, 'delivered');
+    return size - this.size;
   }
 
-  /** Counts the records that the log no longer has as lost. Returns whether there were any. */
+  /** Forgets the oldest dead letters, and returns their number. */
+  dismissDeadLetters(countMax: number): number {
+    const forgotten = Math.min(countMax, this.forgottenLetterCount);
+    this.forgottenLetterCount -= forgotten;
+    const remembered = this.list().filter(({ offset }) => this.hasDeadLetter(offset));
+    return forgotten + this.dismiss(remembered.slice(0, countMax - forgotten));
+  }
+
+  /** Counts the records that the log no longer has. Returns whether there were any. */
   dropBelow(logStartOffset: number): boolean {
     if (logStartOffset <= this.#startOffset) return false;
     this.#startOffset = logStartOffset;
-    const hasLost = this.#records.forgetOutside(logStartOffset, Number.POSITIVE_INFINITY);
-    if (hasLost) this.#pruneDue();
-    return hasLost;
+    return this.#records.forgetOutside(logStartOffset, Number.POSITIVE_INFINITY);
   }
 
   /** Forgets the records that a cursor at this offset will reach again. Returns whether there were any. */
@@ -95,6 +131,15 @@ export class Undelivered {
     const records = this.#records.list().filter(({ offset }) => offset >= cursorOffset);
     for (const { offset } of records) this.finish(offset, 'delivered');
     return records.length > 0;
+  }
+
+  /** The counts to keep if the topic is deleted. @param unsentCount the offsets beyond the cursor */
+  afterDeletion(unsentCount: number): LossCounts {
+    const letterCount = this.#letters.size;
+    return {
+      topicDeleted: Math.max(0, this.lostCount + unsentCount) + this.size - letterCount,
+      deadLetters: this.forgottenLetterCount + letterCount,
+    };
   }
 
   /** The pages to store. If that fails, pass them to {@link restoreChanges}. */
@@ -109,12 +154,18 @@ export class Undelivered {
     for (const page of pages.keys()) this.#changedPages.add(page);
   }
 
-  #findDue(): Set<number> {
-    const due = this.#records.list().filter(({ deliveryCount }) => deliveryCount === DUE);
-    return new Set(due.map(({ offset }) => offset));
+  /** The offsets, in ascending order, whose delivery count has or lacks the bit. */
+  #find(bit: number, isSet: boolean): Set<number> {
+    const records = this.#records
+      .list()
+      .filter(({ deliveryCount }) => Boolean(deliveryCount & bit) === isSet);
+    return new Set(records.map(({ offset }) => offset));
   }
 
-  #pruneDue(): void {
-    for (const offset of this.#due) if (!this.#records.has(offset)) this.#due.delete(offset);
+  /** A dead letter outlasts its record. */
+  #onLost(offset: number): void {
+    this.#due.delete(offset);
+    if (this.#letters.delete(offset)) this.forgottenLetterCount++;
+    else this.lostCount++;
   }
 }

@@ -3,7 +3,7 @@
 // Only a partition's leader deletes. It asks the other nodes for the offsets of their forwarders, and a node that is short
 // of space asks the leaders of its replicas to give up spared segments.
 
-import type { Hub, MetricSink, Partition, Service } from '../../../protocols/port/index.ts';
+import type { ForwarderName, Hub, MetricSink, Partition, Service } from '../../../protocols/port/index.ts';
 import { lagFrom } from '../../../protocols/records/lag.ts';
 import type { LogIdentity } from '../../../storage/base/log-types.ts';
 import { sum } from '../../../storage/base/sum.ts';
@@ -14,12 +14,11 @@ import {
   configuredForwarders,
   type Forwarder,
   type ForwarderAdmins,
-  type ForwarderName,
-  forwarderKey,
   logKey,
   neededOffset,
   withOffsets,
 } from './forwarders.ts';
+import { forwarderKey } from './losses.ts';
 
 const FORWARDERS_METHOD = 'backlogs/forwarders';
 const SPARED_METHOD = 'backlogs/spared';
@@ -29,7 +28,6 @@ const PEER_TIMEOUT_MS = 5000;
 const OFFSETS_AGE_MAX_MS = 1000;
 /** Keeps two nodes that are short of space from starting each other's checks continuously. */
 const CHECK_PAUSE_MS = 10_000;
-const GIVEN_UP_REPORT_MS = 7 * 86_400_000;
 
 type Segment = LogIdentity & SparedSegment;
 
@@ -45,8 +43,6 @@ export interface BacklogView extends ForwarderName {
   /** Unforwarded offsets that are past their retention, and the size of their segments. */
   readonly spared: number;
   readonly sparedBytes: number;
-  /** Spared offsets that were deleted for space. 0 a week after the last. */
-  readonly givenUp: number;
 }
 
 export class Backlogs implements BacklogGuard, Service {
@@ -56,7 +52,8 @@ export class Backlogs implements BacklogGuard, Service {
   #configured: readonly Forwarder[];
   /** Each forwarder's reports. `atMs` is absent until they have arrived. */
   #latest: { readonly reports: Promise<Forwarder[][]>; atMs?: number } | undefined;
-  readonly #givenUp = new Map<string, ForwarderName & { readonly count: number; readonly atMs: number }>();
+  /** The offsets that this process has given up, by {@link forwarderKey}. */
+  readonly #givenUpCounts = new Map<string, number>();
   readonly #givenUpEnds = new WeakMap<Partition, number>();
   /** A segment that is being deleted is neither spared nor freed, so a list of the spared ones waits for this. */
   #deletions: Promise<unknown> = Promise.resolve();
@@ -128,12 +125,13 @@ export class Backlogs implements BacklogGuard, Service {
     return deleted.flat().length > 0;
   }
 
-  /** The forwarders with spared or given-up records. */
+  get forwarders(): readonly ForwarderName[] {
+    return this.#configured;
+  }
+
+  /** The forwarders with spared records. */
   async list(): Promise<BacklogView[]> {
-    const views = new Map<string, BacklogView>();
-    for (const [key, { kind, name, count, atMs }] of this.#givenUp)
-      if (this.#hub.clock.monotonic() - atMs < GIVEN_UP_REPORT_MS)
-        views.set(key, { kind, name, spared: 0, sparedBytes: 0, givenUp: count });
+    const views: BacklogView[] = [];
     const logs = this.#sparingLogs();
     for (const reports of logs.length === 0 ? [] : await this.#forwarders()) {
       const { kind, name } = reports[0]!;
@@ -143,11 +141,9 @@ export class Backlogs implements BacklogGuard, Service {
         spared += lagFrom(partition, offset, segments.at(-1)!.endOffset);
         sparedBytes += sum(segments, ({ endOffset, diskBytes }) => (endOffset > offset ? diskBytes : 0));
       }
-      const key = forwarderKey({ kind, name });
-      if (spared > 0)
-        views.set(key, { kind, name, spared, sparedBytes, givenUp: views.get(key)?.givenUp ?? 0 });
+      if (spared > 0) views.push({ kind, name, spared, sparedBytes });
     }
-    return [...views.values()];
+    return views;
   }
 
   collect(metrics: MetricSink): void {
@@ -158,7 +154,7 @@ export class Backlogs implements BacklogGuard, Service {
     );
     for (const forwarder of this.#configured) {
       const { kind, name } = forwarder;
-      const count = this.#givenUp.get(forwarderKey(forwarder))?.count ?? 0;
+      const count = this.#givenUpCounts.get(forwarderKey(forwarder)) ?? 0;
       metrics.add('backlog_given_up_records_total', count, { kind, name });
     }
   }
@@ -252,7 +248,7 @@ export class Backlogs implements BacklogGuard, Service {
 
   /** Deletes each segment that is still spared, with the ones before it. Returns those that are gone. Never rejects. */
   async #deleteThrough(segments: readonly Segment[]): Promise<Segment[]> {
-    const { topics, clock, log: logger } = this.#hub;
+    const { topics, log: logger } = this.#hub;
     const forwarders = await this.#forwarders();
     const deleted: Segment[] = [];
     for (const segment of segments) {
@@ -273,10 +269,13 @@ export class Backlogs implements BacklogGuard, Service {
       if (log.logStartOffset < endOffset) continue;
       deleted.push(segment);
       this.#givenUpEnds.set(partition, endOffset);
+      // The disk may be too full to store the losses before this.
+      await log.spaceFreed();
       for (const { forwarder, count } of losses.filter(({ count }) => count > 0)) {
         const { kind, name } = forwarder;
-        const total = (this.#givenUp.get(forwarderKey(forwarder))?.count ?? 0) + count;
-        this.#givenUp.set(forwarderKey(forwarder), { kind, name, count: total, atMs: clock.monotonic() });
+        const key = forwarderKey(forwarder);
+        this.#givenUpCounts.set(key, (this.#givenUpCounts.get(key) ?? 0) + count);
+        this.#hub.losses.add(forwarder, { space: count });
         logger.warn('backlog-given-up', {
           [kind]: name,
           topic: partition.topic,
@@ -284,8 +283,9 @@ export class Backlogs implements BacklogGuard, Service {
           count,
         });
       }
-      await log.spaceFreed();
     }
+    // A failed write is retried. An unreachable etcd must not delay further deletions.
+    this.#hub.losses.store().catch(() => {});
     return deleted;
   }
 }

@@ -1,14 +1,9 @@
 // Finds the offsets that the configured bridges and sinks have yet to forward, whichever node runs them.
 
-import type { Hub, MessagingDirectory, SinkAdmin } from '../../../protocols/port/index.ts';
+import type { ForwarderName, Hub, MessagingDirectory, SinkAdmin } from '../../../protocols/port/index.ts';
 import type { LogIdentity } from '../../../storage/base/log-types.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import { matchesAny } from '../../features/sinks/sources.ts';
-
-export interface ForwarderName {
-  readonly kind: 'bridge' | 'sink';
-  readonly name: string;
-}
 
 /** A bridge or sink as one node knows it. It is sent to peers. */
 export interface Forwarder extends ForwarderName {
@@ -24,7 +19,6 @@ export interface ForwarderAdmins {
 }
 
 export const logKey = ({ topicId, partition }: LogIdentity): string => `${topicId}/${partition}`;
-export const forwarderKey = ({ kind, name }: ForwarderName): string => `${kind}/${name}`;
 
 export function configuredForwarders({ mqtt: { bridges = [] }, sinks = [] }: BrokerConfig): Forwarder[] {
   return [

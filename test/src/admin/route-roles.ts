@@ -12,7 +12,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
     getDelayQueue listDelayedMessages listGroupCommands`,
   operator: `countCommandRecipients setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteQueue alterQueueSettings redriveQueue dismissQueueGivenUp redriveSink dismissSinkGivenUp
-    dismissQueueRecords dismissSinkRecords pauseSink resumeSink
+    dismissQueueRecords dismissSinkRecords dismissMqttBridgeLosses pauseSink resumeSink
     deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession cancelMqttDeviceMessages clearRetainedMessages testSink resetMqttBridge resetSink releaseSink deleteSink cancelDelayedMessage`,
   admin: `createBackup createRestorePoint acceptClock checkConfig reloadConfig listUsers createUser getUser alterUser deleteUser listTokens createToken
     deleteToken listAccessRules addAccessRules deleteAccessRule testAccess listQuotas setQuota deleteQuota

@@ -23,7 +23,7 @@ import {
   sessionCursor,
 } from '../../sessions/subscriptions/log-source.ts';
 import type { RecordTopics } from '../../sessions/subscriptions/record-topic.ts';
-import { remainderBytes } from '../../sessions/subscriptions/remainder.ts';
+import { REMAINDER_BYTES_MAX, remainderBytes } from '../../sessions/subscriptions/remainder.ts';
 import { hasStarted } from '../../sessions/subscriptions/session-subscription.ts';
 import { readableEndOf } from '../backlog/log-reads.ts';
 import { PASSES_MAX } from '../backlog/queue-reader.ts';
@@ -71,9 +71,6 @@ const HOME_PARTITIONS_MAX = 128;
 
 /** Few, because any other backlog of the same user takes turns with each of them. */
 const BURST_PASSES_MAX = 2;
-
-/** While a session's remainders take more memory, UNSUBSCRIBE drops further ones. */
-const REMAINDER_BYTES_MAX = 128 * 1024;
 
 const NO_STARTS: ReadonlyMap<Dispatcher, number> = new Map();
 

@@ -8,4 +8,6 @@ export interface Forwarder extends DropListener {
   qosMax: 1 | 2;
   /** Called for each message that is sent at QoS 0. It is lost if the connection ends before the bridge reads it. */
   onSentAtQos0(): void;
+  /** Called when deleted records may have held messages. */
+  onUnknownLoss(): void;
 }

@@ -701,6 +701,7 @@ export class Session implements Recipient {
   /** Reports deleted records of which it is unknown whether they held messages for the client. */
   noteUnknownLoss(): void {
     this.hasUnknownLoss = this.perClient.hasUnknownSkips = true;
+    this.forwarder?.onUnknownLoss();
     // Retention is expected to overtake a device before its first connection.
     if (!this.commands?.isFirstConnection) this.#counters.unknownLosses++;
   }

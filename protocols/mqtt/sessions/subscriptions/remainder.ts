@@ -21,6 +21,8 @@ export function matchRemainders(
   });
 }
 
+/** While a session's remainders take more memory, UNSUBSCRIBE drops further ones. */
+export const REMAINDER_BYTES_MAX = 128 * 1024;
 const ITEM_BYTES = 128;
 
 /** Approximate memory. */

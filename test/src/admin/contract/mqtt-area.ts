@@ -126,6 +126,10 @@ export const mqttArea: Area = {
         },
       ],
     },
+    [`POST ${PATH}/bridges/{bridge}:dismiss`]: {
+      valid: [`${PATH}/bridges/up:dismiss`],
+      invalid: [rejected(`${PATH}/bridges/none:dismiss`, 404, 'not_found', 'bridge')],
+    },
     [`GET ${PATH}/last-values`]: {
       valid: [`${PATH}/last-values`, `${PATH}/last-values?filter=r/%2B&limit=1&valueEncoding=base64`],
       invalid: [

@@ -1,4 +1,4 @@
-// A sink without a dead-letter topic remembers its rejected records, and can send them again.
+// A sink remembers its rejected records, can send them again, and lists its losses.
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { Undelivered } from '../../../../src/features/sinks/undelivered.ts';
 import { startCluster } from '../../../helpers/cluster.ts';
@@ -103,6 +103,65 @@ it('reports dead letters instead, across a restart, until they are dismissed', a
   expect(await problemsOf(node.hub)).not.toContain('sink-dropping');
 });
 
+it('lists dead-lettered records, and sends each again once', async () => {
+  const node = await withRejects('dead_letter_topic = "dead"');
+  const letterCount = () => node.hub.broker.hub.topics.partition('dead', 0)!.highWatermark;
+  expect(await command(node.hub, 'sinks redrive out')).toContain(': 2.');
+  await node.until({ lag: 0, givenUp: 0, undismissed: { deadLetters: 2 } });
+  expect(letterCount()).toBe(2);
+
+  node.endpoint.answer = () => 200;
+  expect(await command(node.hub, 'sinks redrive out --limit 1')).toContain(': 1.');
+  await node.until({ lag: 0, deadLettered: 1 });
+  await node.restart();
+  expect(await command(node.hub, 'sinks given-up out')).toMatch(/REASON\nplant +0 +3 +.*422.*\n$/);
+  expect(await command(node.hub, 'sinks redrive out')).toContain(': 1.');
+  await node.until({ lag: 0, deadLettered: 0, undismissed: { deadLetters: 0, lost: 0 } });
+  expect(await command(node.hub, 'sinks redrive out')).toContain(': 0.');
+  expect(await problemsOf(node.hub)).not.toContain('sink-dropping');
+  expect(node.endpoint.values).toEqual([...INTEGERS, '21.5', '22.5']);
+  expect(letterCount()).toBe(2);
+});
+
+it('does not count a dead-lettered record as lost when it leaves the log', async () => {
+  const node = await withRejects('dead_letter_topic = "dead"');
+  await node.hub.broker.hub.topics.partition('plant', 0)!.deleteRecords(2);
+  await node.restart();
+  await node.until({ undismissed: { deadLetters: 2, lost: 0 } });
+  expect(await command(node.hub, 'sinks given-up out')).toMatch(/REASON\nplant +0 +3 /);
+});
+
+it('lists the undelivered records of a deleted topic, until they are dismissed', async () => {
+  const node = await withRejects();
+  await command(node.hub, 'sinks pause out');
+  await publish(node.hub.broker.hub, 'plant', Array(21).fill('20'));
+  await command(node.hub, 'topics delete plant');
+  await node.until({ lost: 23, givenUp: 0 });
+  await node.restart();
+  await publish(node.hub.broker.hub, 'plant', ['24']);
+  expect(await command(node.hub, 'status')).toContain('23 in deleted topics. To clear');
+  expect(await command(node.hub, 'sinks dismiss out')).toBe('Records dismissed: 23.\n');
+  await node.restart();
+  expect(await problemsOf(node.hub)).not.toContain('sink-dropping');
+});
+
+it('lists no loss for a deleted topic that it has copied, unless it was not running', async () => {
+  const node = await withRejects();
+  await command(node.hub, 'sinks dismiss out');
+  await command(node.hub, 'topics delete plant');
+  await node.restart();
+  expect(await problemsOf(node.hub)).not.toContain('sink-dropping');
+
+  await publish(node.hub.broker.hub, 'plant', ['24']);
+  await node.until({ written: 1 });
+  await reloadSinks(node.hub.broker, '');
+  await command(node.hub, 'topics delete plant');
+  await node.restart();
+  expect(await problemsOf(node.hub)).toContain('an unknown number in a topic that was deleted');
+  await command(node.hub, 'sinks dismiss out');
+  expect(await problemsOf(node.hub)).not.toContain('sink-dropping');
+});
+
 it('dismisses only the named records', async () => {
   const node = await withRejects();
   expect(await dismiss(node.hub, { records: [{ topic: 'plant', partition: 0, offset: 3 }] })).toEqual({
@@ -149,19 +208,29 @@ it('counts the oldest record as lost at the limit', () => {
   expect(undelivered).toMatchObject({ size: 50_000, lostCount: 1, nextDue: undefined });
 });
 
-it('sends them again through any node, after a failover', async () => {
-  const endpoint = await startTarget();
-  const cluster = await startCluster({ toml: sinkToml('out', endpoint.url, '["plant"]') });
-  onTestFinished(() => cluster.stop());
-  const owner = cluster.node(cluster.node(1).broker.sinks!.ownerOf('out'));
-  await publish(owner.broker.hub, 'plant', VALUES);
-  await untilView(owner.broker, 'out', { givenUp: 2, lag: 0 });
-  await owner.stop();
-  await cluster.settled();
-  const other = cluster.nodes.find(({ nodeId, broker }) => broker.sinks!.ownerOf('out') !== nodeId)!;
-  await eventually(async () => expect(await problemsOf(other)).toContain('2 rejected'));
-  expect(new Set(endpoint.values)).toEqual(new Set(INTEGERS));
-  endpoint.answer = () => 200;
-  expect(await command(other, 'sinks redrive out')).toContain(': 2.');
-  await eventually(() => expect(endpoint.values.slice(-2)).toEqual(['21.5', '22.5']));
-});
+it.each([
+  ['rejected', ''],
+  ['dead-lettered', 'dead_letter_topic = "dead"'],
+])(
+  'sends %s records again through any node after a failover, and lists a deleted topic',
+  async (kind, extra) => {
+    const endpoint = await startTarget();
+    const cluster = await startCluster({ toml: sinkToml('out', endpoint.url, '["plant"]', extra) });
+    onTestFinished(() => cluster.stop());
+    const owner = cluster.node(cluster.node(1).broker.sinks!.ownerOf('out'));
+    await publish(owner.broker.hub, 'plant', VALUES);
+    await untilView(owner.broker, 'out', { written: 3, lag: 0 });
+    await owner.stop();
+    await cluster.settled();
+    const other = cluster.nodes.find(({ nodeId, broker }) => broker.sinks!.ownerOf('out') !== nodeId)!;
+    await eventually(async () => expect(await problemsOf(other)).toContain(`2 ${kind}`));
+    expect(new Set(endpoint.values)).toEqual(new Set(INTEGERS));
+    endpoint.answer = () => 200;
+    expect(await command(other, 'sinks redrive out')).toContain(': 2.');
+    await eventually(() => expect(endpoint.values.slice(-2)).toEqual(['21.5', '22.5']));
+    await command(other, 'sinks pause out');
+    await publish(other.broker.hub, 'plant', Array(21).fill('20'));
+    await command(other, 'topics delete plant');
+    await eventually(async () => expect(await problemsOf(other)).toContain('records: 21 in deleted topics.'));
+  },
+);

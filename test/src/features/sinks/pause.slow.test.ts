@@ -89,13 +89,16 @@ it('deletes the pause with the cursors', async () => {
   await untilView(node.broker, 'out', { state: 'running' });
 });
 
-it('reads the stored form of a pause and of undelivered records', async () => {
+it.each([
+  ['sink-cursors-2.txt', 1],
+  ['sink-cursors-3.txt', 2],
+])('reads the stored form of a pause and of undelivered records in %s', async (name, deadLetters) => {
   const { path, toml } = await setUp();
   let node = await startHub(path, SMALL);
   onTestFinished(() => node.stop());
   const { hub } = node.broker;
   await publish(hub, 'plant', ['a', 'b', 'c', 'd']);
-  const fixture = readFileSync(new URL('../../../fixtures/sink-cursors-2.txt', import.meta.url), 'utf8');
+  const fixture = readFileSync(new URL(`../../../fixtures/${name}`, import.meta.url), 'utf8');
   const lines = fixture.replaceAll('TOPIC_ID', hub.topics.get('plant')!.topicId).trim().split('\n');
   const records = lines
     .map((line) => line.split('\t').map((text) => Buffer.from(text)))
@@ -104,7 +107,7 @@ it('reads the stored form of a pause and of undelivered records', async () => {
   expect(await table.write(0, records)).toBeUndefined();
   await node.stop();
   node = await startHub(path, SMALL + toml);
-  const undismissed = { lost: 2, deadLetters: 1 };
+  const undismissed = { lost: 2, deadLetters };
   await untilView(node.broker, 'out', {
     state: 'paused',
     sinceMs: 1_790_000_000_000,
