@@ -75,11 +75,13 @@ export interface ReadmissionOptions {
   readonly oldPasswordUntilMs?: number | undefined;
 }
 
-/** A device's changes after the restored point. An erasure alone sets neither field. */
+/** A device's changes after the restored point. An erasure alone sets no field. */
 export interface LaterChange {
   readonly hasLeftCustomer?: boolean;
   /** The device's new customer must not see the point's messages. */
   readonly hadNoHistory?: boolean;
+  /** The name was given to another device, which must not get the retained messages from up to this time. */
+  readonly leftoversUntilMs?: number;
 }
 
 /** The customers of marked devices. A removal ends a device's assignment. */

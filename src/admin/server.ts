@@ -75,6 +75,7 @@ import { recordRoute } from './records/get-route.ts';
 import { recordRoutes } from './records/list-route.ts';
 import { produceRoutes } from './records/produce-route.ts';
 import { errorBodyForBothApis, registryErrorBody, schemaRegistryRoutes } from './schemas/routes.ts';
+import { awaitLedger } from './security/backed-up.ts';
 import { deviceLoginRoutes } from './security/device-logins.ts';
 import { quotaRoutes } from './security/quotas.ts';
 import { ruleRoutes } from './security/rules.ts';
@@ -159,6 +160,7 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
   server.addHook('onRoute', (route) => {
     options.router?.adopt(route);
     auditRoute(route, options.log);
+    awaitLedger(route, options.target);
   });
   addRoutes(server, options, auth);
   dashboardRoutes(server);

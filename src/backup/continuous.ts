@@ -3,9 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { MetricSink } from '../../protocols/port/index.ts';
 import { withDeadline } from '../../storage/base/timeout.ts';
-import type { MetaStore } from '../../storage/index.ts';
 import { type BackupConfig, readBackupKey } from '../config/backup.ts';
-import type { LedgerWriter } from './ledger/writer.ts';
 import type { PointOutcome, PointSource } from './point-source.ts';
 import type { PointTaker, TakerEnvironment } from './point-taker.ts';
 import type { BackupCounters, BackupStatus } from './status.ts';
@@ -13,13 +11,8 @@ import type { BackupCounters, BackupStatus } from './status.ts';
 /** How long a stop or the deletion of a topic waits for its restore point. */
 export const LAST_POINT_MS = 3000;
 
-const LEDGER_MS = 10_000;
-const LEDGER_WARNING =
-  'a restore could undo the latest assignments, because they cannot be stored in the target';
-
 export interface BackupEnvironment extends Omit<TakerEnvironment, 'source'> {
   readonly isTrial: boolean;
-  readonly metaStore: MetaStore;
   openSource(): Promise<PointSource>;
 }
 
@@ -42,7 +35,6 @@ export class ContinuousBackup {
   #applied: Settings | undefined;
   #source: PointSource | undefined;
   #taker: PointTaker | undefined;
-  #ledger: LedgerWriter | undefined;
   #changing: Promise<void> = Promise.resolve();
   #isClosed = false;
 
@@ -65,12 +57,8 @@ export class ContinuousBackup {
       if (isDeepStrictEqual(next, this.#applied)) return;
       const continues = isDeepStrictEqual(identityOf(next), identityOf(this.#applied));
       this.#applied = next;
-      await this.#ledger?.close();
-      this.#ledger = undefined;
-      if (continues && next !== undefined && this.#taker !== undefined) {
-        this.#taker.reconfigure(next.config);
-        return this.#startLedger(next.config, this.#taker);
-      }
+      if (continues && next !== undefined && this.#taker !== undefined)
+        return this.#taker.reconfigure(next.config);
       await this.#taker?.close();
       this.#taker = undefined;
       if (next === undefined) return;
@@ -82,30 +70,15 @@ export class ContinuousBackup {
         next.key,
         this.#counters,
       );
-      await this.#startLedger(next.config, this.#taker);
     });
     this.#changing = change.catch(() => {}); // reported to the caller
     return change;
   }
 
-  async #startLedger(config: BackupConfig, { warnings }: PointTaker): Promise<void> {
-    const { LedgerWriter } = await import('./ledger/writer.ts');
-    const { openRepository } = await import('./open-repository.ts');
-    this.#ledger = new LedgerWriter({
-      ...this.#environment,
-      openRepository: (signal) =>
-        openRepository(config, signal, { localDirectories: this.#environment.localDirectories() }),
-      onOutcome: (error) =>
-        error === undefined
-          ? warnings.clear('ledger')
-          : warnings.raise('ledger', `${LEDGER_WARNING}: ${error}`, Number.POSITIVE_INFINITY),
-    });
-  }
-
   /** Resolves with false if the target lacks a change of the ledger. The upload is then repeated. Never rejects. */
   async storeLedger(): Promise<boolean> {
-    const stored = this.#changing.then(() => this.#ledger?.store() ?? true);
-    return (await withDeadline(this.#environment.clock, LEDGER_MS, stored)) === true;
+    await this.#changing;
+    return this.#taker?.ledger.storeInTime() ?? true;
   }
 
   /** Takes a point of the present instant without waiting for the interval. The status shows the outcome. */

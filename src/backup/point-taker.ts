@@ -1,11 +1,19 @@
-// Takes a restore point at every interval, and prunes old ones. Only this loop ever waits for the target.
+// Takes a restore point at every interval, and prunes old ones. It shares its connection to the target with the ledger.
 
 import { levelOf } from '../../storage/base/assert.ts';
 import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
 import type { MemoryBudget } from '../../storage/base/memory-budget.ts';
-import { type Clock, type Logger, type Random, StorageError, type Timer } from '../../storage/index.ts';
+import {
+  type Clock,
+  type Logger,
+  type MetaStore,
+  type Random,
+  StorageError,
+  type Timer,
+} from '../../storage/index.ts';
 import type { BackupConfig } from '../config/backup.ts';
 import { BackupError } from './format.ts';
+import { LedgerWriter } from './ledger/writer.ts';
 import { openRepository } from './open-repository.ts';
 import { withOutputNames } from './outputs.ts';
 import type { CoordinatorStatus, PointOutcome, PointSource } from './point-source.ts';
@@ -35,7 +43,9 @@ const VERSIONS_WARNING =
 
 export interface TakerEnvironment {
   readonly source: PointSource;
+  readonly metaStore: MetaStore;
   readonly clusterId: string;
+  readonly nodeId: number;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
@@ -55,6 +65,7 @@ class PointRequest {
 
 export class PointTaker {
   readonly warnings: Warnings;
+  readonly ledger: LedgerWriter;
   readonly #environment: TakerEnvironment;
   #config: BackupConfig;
   readonly #keyId: string | undefined;
@@ -91,6 +102,15 @@ export class PointTaker {
     this.#keyId = key && new Encryption(key).keyId.toString('hex');
     this.#counters = counters;
     this.warnings = new Warnings(environment.clock, environment.log);
+    this.ledger = new LedgerWriter({
+      ...environment,
+      signal: this.#stopping.signal,
+      repository: () => this.#repository ?? this.#open(),
+      onOutcome: (warning) =>
+        warning === undefined
+          ? this.warnings.clear('ledger')
+          : this.warnings.raise('ledger', warning, Number.POSITIVE_INFINITY),
+    });
     this.#coveredAtMs = environment.clock.monotonic();
     this.#timer = environment.clock.setTimer(0, () => void this.takeNow());
   }
@@ -135,14 +155,17 @@ export class PointTaker {
       warning: this.warnings.text,
       storedBytes: this.#generation?.stored?.bytes,
       pauseMs: this.#pauseMs,
-      ...(this.#state === 'standby' && this.#standby),
+      ...(this.#state === 'standby' && {
+        coordinator: this.#standby?.coordinator,
+        warning: this.warnings.textOf('ledger') ?? this.#standby?.warning,
+      }),
     };
   }
 
   async close(): Promise<void> {
     this.#stopping.abort();
     this.#timer.cancel();
-    await this.takeNow();
+    await Promise.all([this.takeNow(), this.ledger.close()]);
     this.#environment.source.election?.resign();
     await this.#repository?.target.close();
   }
@@ -166,6 +189,8 @@ export class PointTaker {
   async #attempt(request: PointRequest | undefined): Promise<void> {
     const { log, source } = this.#environment;
     try {
+      // A node on standby needs new settings too, for its ledger.
+      if (this.#repository !== undefined) await this.#connect();
       if (!(await this.#campaign()))
         return request?.resolve(source.election!.requestPoint(this.#standby!.coordinator));
       await this.#takeAndPrune(request).catch((error: unknown) => {
@@ -269,8 +294,15 @@ export class PointTaker {
   }
 
   async #connect(): Promise<Repository> {
+    if (this.#repository !== undefined && this.#connectedWith === this.#config) return this.#repository;
+    const replaced = this.#repository?.target;
+    const repository = this.#open();
+    await replaced?.close();
+    return repository;
+  }
+
+  #open(): Repository {
     const config = this.#config;
-    if (this.#repository !== undefined && this.#connectedWith === config) return this.#repository;
     const opened = openRepository(config, this.#stopping.signal, {
       localDirectories: this.#environment.localDirectories(),
       onSharedDisk: (directory) =>
@@ -283,7 +315,6 @@ export class PointTaker {
         if (config.oldVersions === undefined) this.warnings.raise('versions', VERSIONS_WARNING);
       },
     });
-    await this.#repository?.target.close();
     this.#repository ??= opened;
     this.#repository.target = opened.target;
     this.#connectedWith = config;
@@ -344,7 +375,7 @@ export class PointTaker {
       .finally(() => capture.release?.());
     if (outcome !== 'complete')
       throw new BackupError('busy', `${outcome} removes records faster than they are uploaded`);
-    await generation.seal(capture, this.#config.keepMs);
+    await generation.seal(capture, this.#config.keepMs, await this.ledger.store());
     this.#sealedAtMs = capturedAtMs;
   }
 

@@ -72,7 +72,7 @@ export async function restorePoint(
         logDirectories: logs.directories,
       };
     },
-    repository,
+    { repository, manifest },
   );
   return manifest;
 }

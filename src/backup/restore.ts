@@ -5,11 +5,13 @@ import path from 'node:path';
 import { RestoreTarget } from '../../storage/backup/index.ts';
 import { nodeFileSystem } from '../../storage/index.ts';
 import { emptyInspectionTotals, type Finding, Findings, verifyLog } from '../../storage/inspect/index.ts';
-import { USERS_PREFIX } from '../security/service.ts';
 import { readArchive } from './archive.ts';
 import { type BackupDescription, featuresOf } from './format.ts';
+import { findLatestLogins } from './ledger/latest-logins.ts';
 import { applyLedger, type LedgerOutcome } from './ledger/restore.ts';
+import { ARCHIVE_LOGINS, applyLogins, type LoginOutcome } from './ledger/restore-logins.ts';
 import { readOutputNames } from './outputs.ts';
+import type { Manifest } from './points/documents.ts';
 import type { Repository } from './points/repository.ts';
 import { userTopicIds, writeRestoredMetadata } from './restored-metadata.ts';
 import { defaultSkip, WriteRate } from './skipped-offsets.ts';
@@ -30,8 +32,10 @@ export interface RestoreOptions {
   readonly acceptsShorterRetention?: boolean | undefined;
   /** Receives the names of the original hub's outputs, if the backup has them. */
   onOutputs?(names: readonly string[] | undefined): void;
-  /** Called if the backup has users that were created at run time, such as devices. */
-  onLogins?(): void;
+  /** Restores the point's own users, tokens and rules instead of the latest ones. */
+  readonly keepsOldLogins?: boolean | undefined;
+  /** Called if the hub has users or rules that were created at run time, such as devices. */
+  onLogins?(outcome: LoginOutcome): void;
   /** Called if the hub has assigned devices to customers. */
   onLedger?(outcome: LedgerOutcome): void;
 }
@@ -63,7 +67,7 @@ export async function restoreInto(
   writeLogs: (
     target: RestoreTarget,
   ) => Promise<{ description: BackupDescription; logDirectories: Iterable<string> }>,
-  repository?: Repository,
+  point?: { readonly repository: Repository; readonly manifest: Manifest },
 ): Promise<BackupDescription> {
   const target = await RestoreTarget.open(path.resolve(dataDirectory), options.volumes);
   try {
@@ -78,16 +82,18 @@ export async function restoreInto(
       options.onSkipped?.(count);
       return count;
     });
-    const { metadata, outcome } = await applyLedger(description, repository);
+    const { metadata, outcome } = await applyLedger(description, point?.repository);
+    const latest = point ? await findLatestLogins(point.repository, point.manifest) : ARCHIVE_LOGINS;
+    const logins = applyLogins(metadata, latest, options);
     await writeRestoredMetadata(
       target.metaDirectory,
-      { ...description, metadata },
+      { ...description, metadata: logins.metadata },
       gaps,
       options.acceptsShorterRetention,
     );
     if (options.isTrial) await target.markAsTrial();
     options.onOutputs?.(readOutputNames(description.metadata));
-    if (description.metadata.some(({ key }) => key.startsWith(USERS_PREFIX))) options.onLogins?.();
+    if (logins.outcome !== undefined) options.onLogins?.(logins.outcome);
     if (outcome !== undefined) options.onLedger?.(outcome);
     await target.writeClock(description.clock, createdAtMs);
     const { clusterId, nodeId } = description;

@@ -29,6 +29,10 @@ export class Warnings {
     return texts.join('; ') || undefined;
   }
 
+  textOf(kind: 'ledger'): string | undefined {
+    return this.#current.get(kind)?.text;
+  }
+
   /** Replaces the warning of this kind, at most once a minute. */
   raise(kind: Kind, text: string, lastsMs = EVENT_MS): void {
     const atMs = this.#clock.monotonic();

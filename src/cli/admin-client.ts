@@ -4,6 +4,7 @@ import { json, text as readText } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { connectAttempts } from '../../protocols/net/connect-attempts.ts';
+import { BACKED_UP_HEADER } from '../admin/http/backed-up-header.ts';
 import { outputOption } from './arguments.ts';
 import { CommandError, exitCodeOf } from './command-error.ts';
 import {
@@ -75,6 +76,7 @@ export class AdminClient {
   readonly #credentials: Credentials;
   readonly #io: Pick<CliIo, 'err'>;
   readonly #reportedNodes = new Set<unknown>();
+  #hasWarnedOfBackup = false;
 
   constructor({ admin }: AdminOptions, credentials: Credentials, io: Pick<CliIo, 'environment' | 'err'>) {
     const address = admin ?? io.environment['POLYLOG_ADMIN'] ?? DEFAULT_ADDRESS;
@@ -99,6 +101,7 @@ export class AdminClient {
   /** Returns the JSON response body without validating it. `path` must be URL-encoded. */
   async request<Body>(method: Method, path: string, request: Request = {}): Promise<Body> {
     const response = await this.#send(method, path, request);
+    if (response.headers[BACKED_UP_HEADER] === 'false') this.#warnOfBackup();
     const text = await readText(response).catch((error) => this.#throwInterrupted(error));
     try {
       const body = response.statusCode === 204 ? undefined : JSON.parse(text);
@@ -110,6 +113,14 @@ export class AdminClient {
         EXIT.unreachable,
       );
     }
+  }
+
+  #warnOfBackup(): void {
+    if (this.#hasWarnedOfBackup) return;
+    this.#hasWarnedOfBackup = true;
+    this.#io.err(
+      'warning: the change is in effect, but not yet in the backup target, so a restore could undo it. The hub keeps trying; see polylog status.\n',
+    );
   }
 
   #warnOfUnavailable(nodeIds: readonly unknown[]): void {

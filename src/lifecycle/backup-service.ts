@@ -14,6 +14,7 @@ export function createBackupService({ hub, node, config: initial }: ServiceConte
   const continuous = new ContinuousBackup({
     openSource: openPointSource,
     clusterId: hub.cluster.clusterId,
+    nodeId: hub.cluster.nodeId,
     isTrial,
     metaStore: node.metaStore,
     clock,

@@ -8,6 +8,8 @@ import type { Audit } from './audit.ts';
 
 export const USERS_PREFIX = 'security/user/';
 export const RULES_PREFIX = 'security/rule/';
+export const GENERATIONS_PREFIX = 'security/generation/';
+export const FORMER_DEVICES_PREFIX = 'security/former-device/';
 
 export interface SecurityContext {
   readonly metaStore: MetaStore;

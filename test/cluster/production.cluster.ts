@@ -81,9 +81,9 @@ test.skipIf(process.platform !== 'linux' || process.getuid!() !== 0)(
     await spare.run(`echo export POLYLOG_PASSWORD=${password} >> ~/profile`);
     expect(await follow(spare, PRODUCTION, '9.')).toMatch(/pump-7 +never-connected/);
 
-    // These changes are in the device files, but not in the hub's last restore point.
-    await hub.run(`cp -a /mnt/nas/hub ~/points; cd /etc/polylog; polylog devices remove stolen; polylog devices add late
-      systemctl start polylog-files; systemctl stop polylog; rm -r /mnt/nas/hub; cp -a ~/points /mnt/nas/hub`);
+    // These changes are in the ledger, but not in the hub's last restore point.
+    await hub.run(`mkdir ~/old; cp -a /mnt/nas/hub/{points,packs} ~/old; cd /etc/polylog; polylog devices remove stolen; polylog devices add late
+      systemctl start polylog-files; systemctl stop polylog; rm -r /mnt/nas/hub/{points,packs}; cp -a ~/old/* /mnt/nas/hub`);
     expect(await hub.run(ALERT_JOB)).toContain('127.0.0.1:9640');
 
     const unpack = /^openssl enc -d .*/m.exec(PRODUCTION)![0];

@@ -1,6 +1,6 @@
-// Repeats the effects of the moves and erasures that followed a restored point. The point has the commands that they
-// cancelled, and may have history that was gone when a new customer got the device. Until a device is settled here, it
-// cannot connect, and its customer cannot see it.
+// Repeats the effects of the moves, erasures and fresh starts that followed a restored point. The point has the commands
+// that they cancelled, and may have history that was gone when a new customer got the device. Until a device is settled
+// here, it cannot connect, and its customer cannot see it.
 
 import { inProcessPrincipal } from '../../../protocols/access/principals.ts';
 import type { DeviceCustomers, Service } from '../../../protocols/port/index.ts';
@@ -61,6 +61,11 @@ export class RestoredMoves implements Service {
     const moved = started.filter((name) => customers.laterChangeOf(name)?.hasLeftCustomer);
     const cancellations = await cancelCommands(target, moved);
     const waiting = new Set(moved.filter((name) => !cancellations.has(name)));
+    for (const name of started) {
+      const untilMs = customers.laterChangeOf(name)?.leftoversUntilMs;
+      if (untilMs !== undefined && (await target.messaging?.devices.deleteLeftovers(name, untilMs)))
+        waiting.add(name);
+    }
 
     const checked = started.filter(
       (name) => customers.laterChangeOf(name)?.hadNoHistory && !waiting.has(name),

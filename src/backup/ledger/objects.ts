@@ -1,12 +1,12 @@
-// The copy of the ledger (src/security/ledger.ts) in a target. It is the merge of all objects under one prefix, so several
-// writers need no lock. A writer deletes only the objects whose entries its own object includes.
+// The copy of the assignments and erasures (src/security/ledger.ts) in a target. It is the merge of all objects under one
+// prefix, so several writers need no lock. A writer deletes only the objects whose entries its own object includes.
 import * as z from 'zod';
 import { LEDGER_PREFIX } from '../../security/ledger.ts';
 import { BackupError } from '../format.ts';
 import { hubTag } from '../points/object-names.ts';
 import type { Repository } from '../points/repository.ts';
 
-const READS_MAX = 5;
+export const READS_MAX = 5;
 const OBJECT_BYTES_MAX = 128 * 1024 * 1024;
 
 const objectSchema = z.object({
@@ -67,6 +67,10 @@ export async function readLedger(
     listed = await listObjects(repository, clusterId);
     if ([...unreadable.keys()].every((key) => listed.includes(key))) return { entries, keys, unreadable };
   }
+}
+
+export function describeUnreadable(key: string, error: BackupError): string {
+  return error.code === 'key' ? `object ${key} has another encryption key` : error.message;
 }
 
 export async function writeLedger(repository: Repository, key: string, ledger: Ledger): Promise<void> {

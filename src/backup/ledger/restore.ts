@@ -1,4 +1,4 @@
-// Brings the ledger of a backup up to date.
+// Brings the assignments and erasures of a backup up to date.
 import type { LaterChange } from '../../../protocols/port/index.ts';
 import { ERASURE_PREFIX } from '../../hub/erasures/records.ts';
 import {
@@ -12,7 +12,7 @@ import type { Assignment } from '../../security/users/devices/assignments.ts';
 import type { BackupDescription } from '../format.ts';
 import type { Repository } from '../points/repository.ts';
 import { TargetError } from '../targets/target.ts';
-import { type Ledger, mergeInto, readLedger } from './objects.ts';
+import { describeUnreadable, type Ledger, mergeInto, readLedger } from './objects.ts';
 
 export interface LedgerOutcome {
   /** The entries that changed after the backup. */
@@ -83,11 +83,8 @@ async function readCopy(
   if (repository === undefined) return { entries: new Map() };
   try {
     const { entries, unreadable } = await readLedger(repository, clusterId);
-    const [[key, error] = []] = unreadable;
-    return {
-      entries,
-      problem: error?.code === 'key' ? `object ${key} has another encryption key` : error?.message,
-    };
+    const [first] = unreadable;
+    return { entries, problem: first && describeUnreadable(...first) };
   } catch (error) {
     if (!(error instanceof TargetError)) throw error;
     return { entries: new Map(), problem: error.message };

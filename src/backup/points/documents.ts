@@ -33,6 +33,10 @@ const gapSchema = z.object({
 });
 export type Gap = z.infer<typeof gapSchema>;
 
+const loginVersionSchema = z.tuple([count, count]).readonly();
+/** The era and the sequence number of a state of the logins. See ../ledger/login-objects.ts. */
+export type LoginVersion = z.infer<typeof loginVersionSchema>;
+
 export const manifestSchema = descriptionSchema
   .pick({ createdAt: true, clusterId: true, nodeId: true, nodeCount: true, clock: true })
   .extend({
@@ -44,6 +48,8 @@ export const manifestSchema = descriptionSchema
     gaps: z.array(gapSchema),
     /** In an incomplete point, the sequence number of the last complete one, or 0. */
     lastComplete: count.optional(),
+    /** The ledger had this version, which includes the point's logins. Absent if it could not be stored. */
+    logins: loginVersionSchema.optional(),
     catalog: sectionSchema,
   });
 export type Manifest = z.infer<typeof manifestSchema>;

@@ -11,7 +11,7 @@ import { ERASED_TOPIC_PREFIX } from '../../hub/erasures/records.ts';
 import { BackupError, DamagedObject, hasLedger } from '../format.ts';
 import type { Capture, PointSource } from '../point-source.ts';
 import { type Baseline, Catalog } from './catalog.ts';
-import { encodeDocument, type Gap, type Manifest, type Section } from './documents.ts';
+import { encodeDocument, type Gap, type LoginVersion, type Manifest, type Section } from './documents.ts';
 import { GROUP_LIMITS, type GroupLimits, Groups } from './groups.ts';
 import { Inventory } from './inventory.ts';
 import { LogUploader, logIdOf, type UploadOutcome } from './log-uploader.ts';
@@ -236,7 +236,7 @@ export class Generation {
   }
 
   /** Makes a point of a completely uploaded capture, unless it equals the newest one. {@link publish} completes it. */
-  async seal({ hub, logs }: Capture, keepMs: number): Promise<void> {
+  async seal({ hub, logs }: Capture, keepMs: number, logins?: LoginVersion): Promise<void> {
     if (this.head !== undefined && !this.#catalog.isChanged && !this.isDamaged) return;
     const isRewritten = await this.#groups
       .consolidate(this.#context.repository, this.id)
@@ -270,6 +270,7 @@ export class Generation {
         logBytes,
         gaps: gaps.slice(0, GAPS_MAX),
         lastComplete,
+        logins,
         catalog,
       },
     };

@@ -169,6 +169,12 @@ export function addBackupCommands(cli: CommandLine): void {
     )
     .addOption(
       new Option(
+        '--old-logins',
+        "restore the point's own users, tokens and rules instead of the latest ones, to undo a mistake",
+      ).conflicts('verifyOnly'),
+    )
+    .addOption(
+      new Option(
         '--skip-offsets <count>',
         "leave out this many offsets before each partition's next record, or 0 for none (default: at least a million, by its rate and the backup's age)",
       )

@@ -5,6 +5,7 @@ import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { readArchive } from '../../backup/archive.ts';
 import type { LedgerOutcome } from '../../backup/ledger/restore.ts';
+import type { LoginOutcome } from '../../backup/ledger/restore-logins.ts';
 import { type RestoreOptions, restoreBackup } from '../../backup/restore.ts';
 import { overlappingVolumes } from '../../config/volumes.ts';
 import { CommandError } from '../command-error.ts';
@@ -15,7 +16,7 @@ import { describeBackup } from './describe.ts';
 import { restoreFromTarget } from './restore-point.ts';
 import { type TargetFlags, withRepository } from './target.ts';
 
-const OLD_LOGINS_WARNING = `warning: the logins are those of the backup. A device or user that was removed since then can log in again, and a newer password is refused.
+const LOGIN_STEPS = `A device or user that was removed after the backup may log in again, and a newer password may be refused.
 Start the hub, and run these commands beside devices.csv before devices can reach it:
   polylog devices remove --repeat
   polylog devices add --from devices.csv --restore
@@ -26,6 +27,7 @@ Also repeat every later change to an access rule, and every deletion of a user o
 export interface RestoreFlags extends TargetFlags {
   readonly at?: number;
   readonly trial?: boolean;
+  readonly oldLogins?: boolean;
   readonly skipOffsets?: number;
   readonly acceptShorterRetention?: boolean;
   readonly verifyOnly?: boolean;
@@ -59,7 +61,7 @@ export async function restore(
     return EXIT.usage;
   }
   let outputs: readonly string[] | undefined;
-  let hasLogins = false;
+  let logins: LoginOutcome | undefined;
   let ledger: LedgerOutcome | undefined;
   let skippedOffsets: SkippedOffsets | undefined;
   const options: RestoreOptions = {
@@ -73,8 +75,9 @@ export async function restore(
     onOutputs: (names) => {
       outputs = names;
     },
-    onLogins: () => {
-      hasLogins = true;
+    keepsOldLogins: flags.oldLogins,
+    onLogins: (outcome) => {
+      logins = outcome;
     },
     onLedger: (outcome) => {
       ledger = outcome;
@@ -102,13 +105,20 @@ export async function restore(
     print(
       io,
       flags,
-      { ...backup, directory, isTrial: flags.trial, outputs, skippedOffsets, assignments: ledger },
+      { ...backup, directory, isTrial: flags.trial, outputs, skippedOffsets, logins, assignments: ledger },
       () =>
         directory === undefined
           ? `The backup of ${name} matches its checksums.\n`
-          : `Restored ${name} to ${directory}${backup.nodeCount === undefined ? '' : `, as node ${backup.nodeId}`}.\n${describeSkip(skippedOffsets)}${describeLedger(ledger)}${describeTakeover(flags, outputs)}`,
+          : `Restored ${name} to ${directory}${backup.nodeCount === undefined ? '' : `, as node ${backup.nodeId}`}.\n${describeSkip(skippedOffsets)}${describeLogins(logins)}${describeLedger(ledger)}${describeTakeover(flags, outputs)}`,
     );
-    if (hasLogins) io.err(OLD_LOGINS_WARNING);
+    if (logins?.isRolledBack)
+      io.err(
+        'warning: the logins are those of the backup. Repeat each later revocation that was no mistake, before clients can reach the hub.\n',
+      );
+    else if (logins?.doubt !== undefined)
+      io.err(
+        `warning: later changes to users, tokens and rules may be missing: ${logins.doubt}.\n${LOGIN_STEPS}`,
+      );
     if (ledger?.doubt !== undefined)
       io.err(
         `warning: later assignments of devices may be missing: ${ledger.doubt}.\nCustomers see no device until you have checked polylog devices logins, and run polylog devices assign --confirm.\n`,
@@ -154,6 +164,15 @@ export async function restore(
 function describeSkip({ min, max }: SkippedOffsets = { min: 0, max: 0 }): string {
   if (max === 0) return '';
   return `Each partition skips ${min === max ? max : `${min} to ${max}`} offsets, so that new records do not reuse those of lost ones.\n`;
+}
+
+function describeLogins(logins: LoginOutcome | undefined): string {
+  if (logins === undefined || (logins.doubt !== undefined && logins.changedCount === 0)) return '';
+  const { changedCount, isRolledBack, gainedRoles } = logins;
+  return [
+    `Later changes to users, tokens and rules ${isRolledBack ? 'undone' : 'applied'}: ${changedCount}.\n`,
+    ...gainedRoles.map(({ name, role }) => `User ${JSON.stringify(name)} has gained the role ${role}.\n`),
+  ].join('');
 }
 
 function describeLedger(ledger: LedgerOutcome | undefined): string {

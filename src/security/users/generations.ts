@@ -8,9 +8,8 @@ import type { SecurityError, Timer, UserDeletion } from '../../../protocols/port
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import { USERS_MAX } from '../../config/definitions/user-names.ts';
 import { type Changes, type Put, StoredMap } from '../../hub/stored-map.ts';
-import type { SecurityContext } from '../service.ts';
+import { GENERATIONS_PREFIX, type SecurityContext } from '../service.ts';
 
-const GENERATIONS_PREFIX = 'security/generation/';
 export const DECLARED_PREFIX = 'security/declared/';
 /** Keeps an entry below etcd's request limit. */
 const NAMES_PER_ENTRY = 2000;

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import mqtt from 'mqtt';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -7,55 +7,11 @@ import { readLedger } from '../../../src/backup/ledger/objects.ts';
 import { openRepository } from '../../../src/backup/open-repository.ts';
 import { Assignments } from '../../../src/security/users/devices/assignments.ts';
 import { openMetaStore } from '../../../storage/index.ts';
-import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { unpackFixture } from '../../release/data-archive.ts';
 import { startMockS3 } from '../backup/targets/s3-servers.ts';
-import { captureCommand } from '../cli/run-command.ts';
 import { type Fleet, MODES, openFleet, PASSWORD, startFleet } from './fixture.ts';
-
-function newDirectory(): string {
-  const { path, remove } = temporaryDirectory();
-  onTestFinished(remove);
-  return path;
-}
-
-function directoryTarget() {
-  const path = join(newDirectory(), 'nas');
-  mkdirSync(path);
-  const objects = () =>
-    readdirSync(join(path, 'ledger'), { recursive: true, withFileTypes: true })
-      .filter((entry) => entry.isFile())
-      .map((entry) => join(entry.parentPath, entry.name));
-  return {
-    path,
-    objects,
-    source: `file://${path}`,
-    toml: `[backup]\nurl = "file://${path}"\ninterval = "1h"\n`,
-  };
-}
-
-async function takePoint(fleet: Fleet): Promise<string> {
-  const outcome = await fleet.nodes[0].broker.continuousBackup.keepPoint(30_000);
-  expect(outcome).toHaveProperty('id');
-  return outcome.id;
-}
-
-async function restore(
-  source: string,
-  toml = '',
-  environment = {},
-  whileUnsettled?: (fleet: Fleet) => Promise<void>,
-) {
-  const directory = newDirectory();
-  const command = `restore ${source.replace(/ |$/, ' data$&')}`;
-  const result = await captureCommand(command, '', { workingDirectory: directory, environment });
-  expect(result.exitCode, result.err).toBe(0);
-  const fleet = await openFleet('one node', { directory, toml });
-  await whileUnsettled?.(fleet);
-  await fleet.settled();
-  return { ...result, ...fleet };
-}
+import { directoryTarget, newDirectory, restore, takePoint } from './restoring.ts';
 
 /** The customers that may read the readings of a-1. */
 const readersOf = ({ nodes: [{ broker }] }: Fleet) =>
@@ -216,7 +172,7 @@ test('an assignment fails loudly while the target is unavailable, and is stored 
   expect(readersOf(await restore(`${source} --from ${point} --trial`))).toEqual(['borg']);
 });
 
-test('a hub without customers writes no ledger, and needs no confirmation', async () => {
+test('a hub without customers stores no assignments, and needs no confirmation', async () => {
   const { path, source, toml } = directoryTarget();
   const fleet = await openFleet('one node', { toml });
   await fleet.add(['a-1']);

@@ -3,9 +3,8 @@ import * as z from 'zod';
 import type { MetaStore } from '../../../../storage/index.ts';
 import { USERS_MAX } from '../../../config/definitions/user-names.ts';
 import { type Put, StoredMap } from '../../../hub/stored-map.ts';
+import { FORMER_DEVICES_PREFIX } from '../../service.ts';
 import type { UserGenerations } from '../generations.ts';
-
-const PREFIX = 'security/former-device/';
 
 const formerDeviceSchema = z.object({
   removedAtMs: z.number(),
@@ -31,7 +30,7 @@ export class FormerDevices {
   /** @throws StorageError */
   static async open(metaStore: MetaStore, generations: UserGenerations): Promise<FormerDevices> {
     const parse = (value: unknown) => formerDeviceSchema.parse(value);
-    const options = { metaStore, prefix: PREFIX, entriesMax: Number.POSITIVE_INFINITY, parse };
+    const options = { metaStore, prefix: FORMER_DEVICES_PREFIX, entriesMax: Number.POSITIVE_INFINITY, parse };
     return new FormerDevices(await StoredMap.open(options), generations);
   }
 

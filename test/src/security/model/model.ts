@@ -87,14 +87,41 @@ export class Model {
 
   noteAddition(name: string, isFresh: boolean): void {
     if (!isFresh) return;
-    const firstValue = this.removals.get(name)!;
-    const area = `commands/${name}`;
-    this.#firstValues.set(name, firstValue);
+    this.#firstValues.set(name, this.removals.get(name)!);
     const deleted = this.#formerRules
       .get(name)!
       .filter((rule) => rule.user === name && rule.effect === 'allow' && !rule.isDeclared);
     this.rules = this.rules.filter((rule) => !deleted.includes(rule));
-    if (this.retained.get(area)! < firstValue) this.retained.delete(area);
+    this.#deleteLeftovers(name);
+  }
+
+  /** Returns the function that restores this instant. Unless it is asked for the old logins, only the messages go back. */
+  takePoint(): (hasOldLogins: boolean) => void {
+    const messages = structuredClone([this.values, this.retained]);
+    const logins = structuredClone([this.users, this.removals, this.#firstValues]);
+    const [blocked, rules, formerRules] = [[...this.blocked], this.rules.slice(), new Map(this.#formerRules)];
+    return (hasOldLogins) => {
+      refill([this.values, this.retained], structuredClone(messages));
+      if (hasOldLogins) {
+        const declared = this.users.get(DECLARED_USER);
+        refill([this.users, this.removals, this.#firstValues], structuredClone(logins));
+        refill([this.#formerRules], [formerRules]);
+        if (declared === undefined) this.users.delete(DECLARED_USER);
+        else this.users.set(DECLARED_USER, declared);
+        this.blocked.clear();
+        for (const name of blocked) this.blocked.add(name);
+        this.rules = [
+          ...rules.filter(({ isDeclared }) => !isDeclared),
+          ...this.rules.filter(({ isDeclared }) => isDeclared),
+        ];
+      }
+      for (const name of this.#firstValues.keys()) this.#deleteLeftovers(name);
+    };
+  }
+
+  #deleteLeftovers(name: string): void {
+    const area = `commands/${name}`;
+    if (this.retained.get(area)! < this.#firstValues.get(name)!) this.retained.delete(area);
   }
 
   mayReadArea(name: string, area: string): boolean {
@@ -135,6 +162,13 @@ export class Model {
     const rules = this.rules.filter(({ user }) => selectors.includes(user));
     if (rules.some((rule) => rule.effect === 'deny' && denies(rule))) return false;
     return isOwn || role !== undefined || rules.some((rule) => rule.effect === 'allow' && allows(rule));
+  }
+}
+
+function refill(maps: Map<string, unknown>[], contents: Map<string, unknown>[]): void {
+  for (const [index, map] of maps.entries()) {
+    map.clear();
+    for (const [key, value] of contents[index]) map.set(key, value);
   }
 }
 

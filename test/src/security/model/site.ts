@@ -1,5 +1,5 @@
 // A generated fleet in the test process, and its administrator's interfaces.
-import { readFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'smol-toml';
 import { expect, onTestFinished } from 'vitest';
@@ -7,12 +7,14 @@ import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { registryAt } from '../../../helpers/schema-registry.ts';
 import { type SecureHub, startSecureHub } from '../../../helpers/secure-hub.ts';
+import { eventually } from '../../../helpers/wait.ts';
 import { authenticate, errorsIn, plain, send } from '../../../protocols/kafka/security/secure-kafka.ts';
 import { basic } from '../../admin/secured-fixture.ts';
 import { captureCommand } from '../../cli/run-command.ts';
 import { DECLARED_USER, IMPORTS, type Model } from './model.ts';
 
 const AUTH = ['plain', 'scram-sha-256', 'scram-sha-512'];
+const DEVICE_FILES = ['devices.json', 'devices.json.history'];
 
 export class Site {
   readonly startedAtMs = Date.now();
@@ -27,6 +29,7 @@ export class Site {
   static async open(model: Model): Promise<Site> {
     const site = new Site(model);
     await captureCommand('init --fleet', '', { workingDirectory: site.#directory.path });
+    mkdirSync(site.#path('nas'));
     site.#generated = site
       .read('polylog.toml')
       .replace(/127\.0\.0\.1:\d+/g, '127.0.0.1:0')
@@ -58,12 +61,36 @@ export class Site {
   }
 
   read(file: string): string {
-    return readFileSync(join(this.#directory.path, file), 'utf8');
+    return readFileSync(this.#path(file), 'utf8');
   }
 
   async restart(): Promise<void> {
     await this.#hub.stop();
     await this.#start();
+  }
+
+  /** Returns the function that replaces the hub with that point. The old logins come with the device files of their time. */
+  async takePoint(): Promise<(hasOldLogins: boolean) => Promise<void>> {
+    const { id } = await this.api('POST backups');
+    const files = DEVICE_FILES.map((file) => [file, existsSync(this.#path(file)) && this.read(file)]);
+    return async (hasOldLogins) => {
+      await this.#hub.stop();
+      rmSync(this.#path('data'), { recursive: true });
+      const { exitCode, err } = await captureCommand(
+        `restore ${this.#target} data --from ${id}${hasOldLogins ? ' --old-logins' : ''}`,
+        '',
+        { workingDirectory: this.#directory.path },
+      );
+      expect(exitCode, err).toBe(0);
+      if (!hasOldLogins) expect(err).toBe('');
+      for (const [file, text] of hasOldLogins ? files : [])
+        if (text === false) rmSync(this.#path(file), { force: true });
+        else writeFileSync(this.#path(file), text);
+      await this.#start();
+      await eventually(() =>
+        expect(this.#hub.broker.hub.users.deviceLogins.customers.unsettled()).toEqual([]),
+      );
+    };
   }
 
   /** Applies the model's declared user and rules. */
@@ -110,6 +137,14 @@ export class Site {
     socket.socket.destroy();
   }
 
+  #path(file: string): string {
+    return join(this.#directory.path, file);
+  }
+
+  get #target(): string {
+    return `file://${this.#path('nas')}`;
+  }
+
   get #password(): string {
     return this.read('admin.password').trim();
   }
@@ -131,6 +166,7 @@ export class Site {
       [kind]: name,
     }));
     return `${this.#generated}\n${stringify({
+      backup: { url: this.#target, interval: '1h' },
       listener: ['mqtt', 'kafka'].map((protocol) => ({
         name: `model-${protocol}`,
         protocol,

@@ -10,6 +10,8 @@ export interface World {
   readonly site: Site;
   readonly model: Model;
   readonly random: SeededRandom;
+  /** Each function restores one point, in the hub and in the model. */
+  readonly points: ((hasOldLogins: boolean) => Promise<void>)[];
 }
 
 /** Returns undefined, without a change, if the step does not apply now. */
@@ -229,7 +231,7 @@ const advanceDevice: Step = async (world) => {
   return `passwd ${name} --replace (${via})`;
 };
 
-/** No backup was restored, so this must change nothing, whatever the file's rows are. */
+/** A restore leaves no row to admit, so this must change nothing, whatever the file's rows are. */
 async function restoreRow(world: World, name: string): Promise<string | undefined> {
   const row = rowPassword(world, name);
   if (row === undefined) return undefined;
@@ -253,6 +255,23 @@ const restart: Step = async ({ site }) => {
   return 'restart';
 };
 
+export async function takePoint({ site, model, points }: World): Promise<string> {
+  const [restoreHub, restoreModel] = [await site.takePoint(), model.takePoint()];
+  points.push((hasOldLogins) => {
+    restoreModel(hasOldLogins);
+    return restoreHub(hasOldLogins);
+  });
+  return `take point ${points.length - 1}`;
+}
+
+const restore: Step = async ({ site, model, random, points }) => {
+  const [index, hasOldLogins] = [random.below(points.length), random.chance(0.25)];
+  await points[index](hasOldLogins);
+  for (const name of DEVICES)
+    if (model.users.has(name)) await connectUnderName(site, name, model.users.get(name)!.passwords.PLAIN!);
+  return `restore point ${index}${hasOldLogins ? ' --old-logins' : ''}`;
+};
+
 const WEIGHTS: [Step, number][] = [
   [changePerson, 4],
   [changeScram, 3],
@@ -263,6 +282,8 @@ const WEIGHTS: [Step, number][] = [
   [(world) => restoreRow(world, world.random.pick(DEVICES)), 2],
   [(world) => publish(world, world.random.pick(AREAS), world.random.chance(0.5)), 3],
   [restart, 2],
+  [takePoint, 3],
+  [restore, 3],
 ];
 const STEPS = WEIGHTS.flatMap(([step, weight]) => Array<Step>(weight).fill(step));
 

@@ -40,7 +40,7 @@ test("the restore's two commands repeat the removals and the password changes", 
 
   rmSync(join(directory.path, 'data'), { recursive: true });
   const output = await succeed('restore fleet.tar data');
-  expect(output).toMatch(/warning: .*removed since then can log in again/);
+  expect(output).toMatch(/removed after the backup may log in again/);
   expect(output).toMatch(/repeat .*access rule/);
   await start();
   expect([await accepts('stolen', old['stolen']), await accepts('renewed')]).toEqual([true, false]);

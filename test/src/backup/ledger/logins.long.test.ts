@@ -1,0 +1,242 @@
+import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { eventually } from '../../../helpers/wait.ts';
+import { unpackFixture } from '../../../release/data-archive.ts';
+import { captureCommand } from '../../cli/run-command.ts';
+import { type Fleet, openFleet, PASSWORD } from '../../customers/fixture.ts';
+import { directoryTarget, newDirectory, restore, takePoint } from '../../customers/restoring.ts';
+
+const MODES = ['one node', 'replicated'] as const;
+const STEPS = 'devices remove --repeat';
+const NEW_PASSWORD = 'a new long password';
+
+async function run(fleet: Fleet, ...commands: string[]): Promise<void> {
+  for (const command of commands)
+    expect(await fleet.polylog(command), command).toMatchObject({ exitCode: 0 });
+}
+
+async function request(fleet: Fleet, route: string, body?: object, authorization = basic('admin')) {
+  const [method, path] = route.split(' ');
+  const response = await fetch(`${fleet.nodes[2].adminUrl}/api/v1/${path}`, {
+    method,
+    headers: { authorization, ...(body && { 'content-type': 'application/json' }) },
+    body: body && JSON.stringify(body),
+  });
+  const text = await response.text();
+  return { ok: response.ok, headers: response.headers, body: text && JSON.parse(text) };
+}
+
+const basic = (name: string, password = PASSWORD) => `Basic ${btoa(`${name}:${password}`)}`;
+const accepts = async (fleet: Fleet, authorization: string) =>
+  (await request(fleet, 'GET topics', undefined, authorization)).ok;
+const createUser = (fleet: Fleet, name: string, role?: string) =>
+  request(fleet, 'POST users', { name, password: PASSWORD, role });
+const namesIn = ({ nodes: [{ broker }] }: Fleet) => broker.hub.users.list().map(({ name }) => name);
+
+async function connects(fleet: Fleet, name: string, password = PASSWORD): Promise<boolean> {
+  try {
+    await (await fleet.device(name, { password })).endAsync();
+    return true;
+  } catch (error) {
+    expect([0x86, 0x87]).toContain(error.code);
+    return false;
+  }
+}
+
+async function start(mode: (typeof MODES)[number], devices: string[]) {
+  const target = directoryTarget();
+  const fleet = await openFleet(mode, { toml: target.toml });
+  await fleet.add(devices);
+  return { fleet, target, point: async () => `${target.source} --from ${await takePoint(fleet)}` };
+}
+
+/** The target as a crash would leave it, without the point of a stop. */
+function crashed({ path }: { path: string }, point: string): string {
+  const copy = join(newDirectory(), 'nas');
+  cpSync(path, copy, { recursive: true });
+  return point.replace(path, copy);
+}
+
+test.for(MODES)('a restore applies every later change to users, tokens and rules (%s)', async (mode) => {
+  const { fleet, target, point: take } = await start(mode, ['stolen', 'undone', 'rotating', 'reused']);
+  for (const [name, role] of [
+    ['ann', 'viewer'],
+    ['boss', 'admin'],
+    ['demoted', 'admin'],
+    ['promoted'],
+    ['svc'],
+  ])
+    await createUser(fleet, name, role);
+  const token = async () => (await request(fleet, 'POST users/boss/tokens', { label: '' })).body;
+  const [revoked, kept] = [await token(), await token()];
+  await run(fleet, 'access allow svc read --mqtt #');
+  await (await fleet.device('admin')).publishAsync('commands/reused', 'unlock', { qos: 1, retain: true });
+  const point = await take();
+
+  await run(fleet, 'devices remove stolen undone reused', 'users delete ann');
+  await fleet.api('device-logins:readmit', {
+    devices: [{ name: 'undone', password: PASSWORD }],
+    removedSinceMs: 0,
+  });
+  await run(fleet, 'devices unblock reused');
+  await fleet.api('device-logins:add', {
+    devices: [{ name: 'reused', password: NEW_PASSWORD }],
+    leftovers: 'delete',
+  });
+  await fleet.add(['new']);
+  const oldPasswordUntilMs = Date.now() + 3_600_000;
+  await fleet.api('device-logins:passwd', { devices: [{ name: 'rotating' }], oldPasswordUntilMs });
+  await request(fleet, 'PATCH users/boss', { password: NEW_PASSWORD });
+  await request(fleet, 'PATCH users/demoted', { role: 'viewer' });
+  await request(fleet, 'PATCH users/promoted', { role: 'operator', password: NEW_PASSWORD });
+  await request(fleet, `DELETE users/boss/tokens/${revoked.id}`);
+  const added = await token();
+  const wide = fleet.nodes[2].broker.hub.rules.list().find(({ user }) => user === 'svc');
+  await run(fleet, 'access allow svc read --mqtt status/#', `access delete ${wide.id}`);
+  const rulesOf = ({ nodes }: Fleet) => new Set(nodes[2].broker.hub.rules.list());
+  const rules = rulesOf(fleet);
+  const source = crashed(target, point);
+  await fleet.stop();
+
+  const restored = await restore(source, '', {}, async (early) =>
+    expect(await connects(early, 'stolen')).toBe(false),
+  );
+  expect(restored.err).toBe('');
+  // Nine users, the two rules of svc, and the deny rules of the removed device.
+  expect(restored.out).toContain(
+    'Later changes to users, tokens and rules applied: 13.\nUser "promoted" has gained the role operator.\n',
+  );
+  expect(restored.out.match(/has gained/g)).toHaveLength(1);
+  expect(rulesOf(restored)).toEqual(rules);
+  expect(restored.nodes[0].broker.hub.users.get('demoted').role).toBe('viewer');
+  expect((await restored.api('device-logins')).body.items).toContainEqual(
+    expect.objectContaining({ name: 'rotating', oldPasswordUntilMs }),
+  );
+  for (const name of ['undone', 'new', 'rotating']) expect(await connects(restored, name), name).toBe(true);
+  const bearers = [kept, added].map(({ token }) => `Bearer ${token}`);
+  for (const login of [basic('boss', NEW_PASSWORD), ...bearers])
+    expect(await accepts(restored, login)).toBe(true);
+
+  const successor = await restored.device('reused', { password: NEW_PASSWORD });
+  await successor.subscribeAsync('commands/reused/#', { qos: 1 });
+  await (await restored.device('admin')).publishAsync('commands/reused', 'hello', { qos: 1 });
+  await successor.receives('commands/reused hello');
+  expect(successor.received).toEqual(['commands/reused hello']);
+
+  expect(await connects(restored, 'reused')).toBe(false);
+  for (const login of [basic('ann'), basic('boss'), `Bearer ${revoked.token}`])
+    expect(await accepts(restored, login)).toBe(false);
+});
+
+test.for(MODES)('--old-logins undoes a removal for good, but no assignment (%s)', async (mode) => {
+  const { fleet, target, point: take } = await start(mode, ['truck', 'sold']);
+  await run(fleet, 'devices assign sold --customer acme');
+  const point = await take();
+  await run(fleet, 'devices remove truck', 'devices assign sold --customer borg');
+  await fleet.stop();
+
+  const undone = await restore(`${point} --old-logins`, target.toml);
+  expect(undone.out).toContain('Later changes to users, tokens and rules undone: 3.');
+  expect(undone.err).toContain('the logins are those of the backup');
+  expect([await connects(undone, 'truck'), await undone.customers()]).toEqual([true, { sold: 'borg' }]);
+  await undone.stop();
+
+  const again = await restore(point);
+  expect([again.err, await connects(again, 'truck')]).toEqual(['', true]);
+});
+
+test.for(MODES)('a revocation succeeds with a warning while the target is away (%s)', async (mode) => {
+  const { fleet, target, point: take } = await start(mode, ['stolen']);
+  await createUser(fleet, 'ann');
+  const point = await take();
+  renameSync(target.path, `${target.path}.away`);
+  const warning = { exitCode: 0, err: expect.stringContaining('a restore could undo it') };
+  expect(await fleet.polylog('devices remove stolen')).toMatchObject(warning);
+  expect(await fleet.polylog('users delete ann')).toMatchObject(warning);
+  expect((await createUser(fleet, 'bob')).headers.get('polylog-backed-up')).toBe('false');
+  expect(await connects(fleet, 'stolen')).toBe(false);
+  expect((await fleet.polylog('status')).out).toMatch(/a restore could undo .*"stolen"/);
+  // The nodes on standby report it too.
+  const warnings = () =>
+    fleet.nodes.map(({ broker }) => /could undo/.test(broker.continuousBackup.status().warning));
+  await eventually(() => expect(warnings()).toEqual([true, true, true]));
+
+  renameSync(`${target.path}.away`, target.path);
+  await eventually(() => expect(warnings()).toEqual([false, false, false]), { timeoutMs: 40_000 });
+  expect((await fleet.polylog('status')).out).not.toContain('could undo');
+  expect(namesIn(await restore(`${point} --trial`))).toEqual(['admin', 'bob']);
+});
+
+test.for(['damaged', 'lost'])('the newest point stands in for a %s ledger, with a warning', async (fault) => {
+  const { fleet, target, point: take } = await start('one node', ['stolen', 'truck']);
+  const point = await take();
+  await run(fleet, 'devices remove stolen');
+  await fleet.stop();
+  for (const object of target.objects('logins'))
+    if (fault === 'lost') rmSync(object);
+    else writeFileSync(object, readFileSync(object).subarray(1));
+
+  const restored = await restore(point);
+  expect([restored.err, namesIn(restored)]).toEqual([expect.stringContaining(STEPS), ['admin', 'truck']]);
+});
+
+test("a hub that ran from an archive does not supersede the original's revocations", async () => {
+  const { fleet, target, point: take } = await start('one node', ['stolen', 'stolen-later', 'truck']);
+  const point = await take();
+  const archive = join(newDirectory(), 'hub.tar');
+  await run(fleet, `backup ${archive}`, 'devices remove stolen');
+  await fleet.stop();
+
+  const old = await restore(archive, target.toml);
+  expect(old.err).toContain(STEPS);
+  await takePoint(old);
+  await run(old, 'devices remove stolen-later');
+  await old.stop();
+  const restored = await restore(point);
+  expect([restored.err, namesIn(restored)]).toEqual([expect.stringContaining(STEPS), ['admin', 'truck']]);
+});
+
+test('a copy of the data directory that goes back in time still records its revocations', async () => {
+  const { fleet, target, point: take } = await start('one node', ['stolen']);
+  const point = await take();
+  await fleet.stop();
+  const directory = newDirectory();
+  cpSync(fleet.directory, directory, { recursive: true });
+  const original = await openFleet('one node', { directory: fleet.directory, toml: target.toml });
+  for (const name of ['a', 'b', 'c', 'd', 'e', 'f']) await original.add([name]);
+  await original.stop();
+
+  const copy = await openFleet('one node', { directory, toml: target.toml });
+  await takePoint(copy);
+  await run(copy, 'devices remove stolen');
+  expect(namesIn(await restore(`${point} --trial`))).not.toContain('stolen');
+});
+
+test('a point of release 0.11.0 is restored, with the steps that bring its logins up to date', async () => {
+  const directory = newDirectory();
+  unpackFixture('ledger', 'backups', directory);
+  const restored = await restore(`file://${directory}/target`);
+  expect(restored.err).toMatch(new RegExp(`release 0\\.11\\.0.*${STEPS}`, 's'));
+  expect(namesIn(restored)).toContain('a-1');
+});
+
+test('the fixture is restored with its snapshot and its later changes', async () => {
+  const directory = newDirectory();
+  unpackFixture('logins', 'target', directory);
+  const restored = await restore(`file://${directory}`);
+  const kept = Array.from({ length: 19 }, (_, index) => `d-${index + 1}`);
+  expect([restored.err, namesIn(restored)]).toEqual(['', ['admin', ...kept, 'new'].sort()]);
+});
+
+test('a hub without run-time logins stores none, and its restore prints nothing about them', async () => {
+  const target = directoryTarget();
+  const fleet = await openFleet('one node', { toml: target.toml });
+  await takePoint(fleet);
+  await fleet.stop();
+  expect(() => target.objects('logins')).toThrow('ENOENT');
+  const { out, err } = await captureCommand(`restore ${target.source} data`, '', {
+    workingDirectory: newDirectory(),
+  });
+  expect(out + err).not.toContain('tokens');
+});
