@@ -739,7 +739,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   }
 
   onRejected(reasonCode: number, message: string, qos0Count: number): void {
-    this.context.inputLosses.addRefused(this.session!, reasonCode, qos0Count);
+    this.context.inputLosses.addRefused(this.session!, reasonCode, message, qos0Count);
     this.context.hub.log.warn('mqtt-publish-refused', { ...this.#logFields(), reasonCode, message });
   }
 

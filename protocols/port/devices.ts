@@ -110,6 +110,8 @@ export interface DeviceDetail extends DeviceView {
   /** Undefined unless an offline session will expire. */
   readonly expiresAtMs: number | undefined;
   readonly inflight: number;
+  /** For an offline device: a crash may have lost the record that messages up to this arrival stamp were sent. */
+  readonly interruptedStamp?: number | undefined;
   readonly subscriptions: readonly { readonly filter: string; readonly qos: number }[];
   readonly will: DeviceWill | undefined;
   readonly lastPublished: LastPublished | undefined;

@@ -363,8 +363,10 @@ export interface InputLoss {
   readonly count: number;
   /** A connection was reset while the hub was not reading it, so the kernel may have discarded further publishes. */
   readonly mayBeMore: boolean;
-  /** The latest cause. `throttled` and `unhandled` mean that the connection ended first. Only `denied` includes QoS 1 and 2. */
+  /** The latest cause. `throttled` and `unhandled` mean that the connection ended first. The others can include QoS 1 and 2 in MQTT 3. */
   readonly cause: 'throttled' | 'unhandled' | 'refused' | 'denied';
+  /** The start of the error message, for `refused`. */
+  readonly reason?: string;
 }
 
 /** The time that a sender stated for one message. */

@@ -1,5 +1,4 @@
-// A user who may configure a topic but not read it must not have its messages copied to a topic that it can read.
-// Writing to the rejects topic needs no check here, because each copy is written with the rights of its producer.
+// A rejects topic gets a topic's invalid messages whoever wrote them, so the user who names it needs the rights for that copy.
 import type { Hub, Principal } from '../port/index.ts';
 
 export const REJECTS_TOPIC_CONFIG = 'polylog.schema.rejects.topic';
@@ -13,10 +12,22 @@ export function checkRejectsSetting(
 ): string | undefined {
   const target = configs.findLast(({ name }) => name === REJECTS_TOPIC_CONFIG)?.value?.trim();
   if (!target || target === topics.get(topic)?.config.validation?.rejectsTopic) return undefined;
-  const mayRead = (name: string): boolean => access.allows(principal, 'read', 'topic', name);
-  // An MQTT subscriber can read a rejects topic with an `mqtt` rule alone.
-  if (mayRead(topic) || !(mayRead(target) || access.allowsSubscription(principal, `${target}/#`)))
-    return undefined;
-  access.denied(principal, 'read', 'topic', topic);
-  return `${principal.name} can read topic "${target}", so naming it in ${REJECTS_TOPIC_CONFIG} needs read on topic "${topic}"`;
+  for (const [operation, name] of [
+    ['read', topic],
+    ['write', target],
+  ] as const) {
+    if (access.allows(principal, operation, 'topic', name)) continue;
+    access.denied(principal, operation, 'topic', name);
+    return `${principal.name} needs ${operation} on topic "${name}" to set ${REJECTS_TOPIC_CONFIG}`;
+  }
+  return undefined;
+}
+
+/** Returns an error message if the topic names itself. */
+export function checkOwnRejects(
+  topic: string,
+  config: Readonly<Record<string, unknown>>,
+): string | undefined {
+  if (String(config[REJECTS_TOPIC_CONFIG] ?? '').trim() !== topic) return undefined;
+  return `topic "${topic}" cannot be its own rejects topic; name another one in ${REJECTS_TOPIC_CONFIG}`;
 }

@@ -11,7 +11,7 @@ const EMPTY = Buffer.alloc(0);
 const NO_CONTENT: PlainRecord = { key: null, value: null, headers: [] };
 
 export interface SideCopyRequest {
-  /** The user whose rights apply. Undefined if the configuration asks for the copy. */
+  /** The user whose rights apply. Undefined if the configuration or a topic's config asks for the copy. */
   readonly principal: Principal | undefined;
   /** Undefined for a copy that has only the reason headers. */
   readonly content: PlainRecord | undefined;

@@ -2,6 +2,7 @@
 // does not hide others.
 
 import { isIP } from 'node:net';
+import { checkOwnRejects, REJECTS_TOPIC_CONFIG } from '../../protocols/writes/rejects-setting.ts';
 import { accessSchema, accessViolations } from './access.ts';
 import { type Address, formatAddress, isNetwork, isWildcard } from './address.ts';
 import { backupRules } from './backup.ts';
@@ -265,6 +266,9 @@ function* topicNameRules(declaredTopics: readonly Indexed<ValidatedTopic>[]): Ge
   const names = new Map<string, string>();
   for (const { index, value } of declaredTopics) {
     const path = ['topic', index, 'name'];
+    const ownRejects = checkOwnRejects(value.name, value.config ?? {});
+    if (ownRejects !== undefined)
+      yield { path: ['topic', index, 'config', REJECTS_TOPIC_CONFIG], message: ownRejects };
     const conflict = names.get(collisionKeyOf(value.name));
     if (isReservedTopicName(value.name)) {
       yield { path, message: `"${value.name}" is reserved for internal use`, hint: 'choose another name' };

@@ -273,9 +273,9 @@ function isTrue({ outcome, reason, alreadySent }: Receipt, command: Command): bo
   if (outcome === 'acknowledged') return command.isAcknowledged;
   if (outcome === 'sent') return arrivals.some(({ qos }) => qos === 0) || mayBeLost;
   if (outcome !== 'dropped') return false;
-  // A crash can lose `alreadySent`. A retained command also arrives for new subscriptions.
+  // A retained command also arrives for new subscriptions.
   if (command.retain && !alreadySent) return isExplained(reason!, false, command);
-  if (arrivals.length > 0 ? !alreadySent && !causes.has('crash') : alreadySent && !mayBeLost) return false;
+  if (arrivals.length > 0 ? !alreadySent : alreadySent && !mayBeLost) return false;
   return isExplained(reason!, alreadySent, command);
 }
 

@@ -150,7 +150,7 @@ const CONDITIONS: Record<string, string> = {
     'In the last hour, a Kafka or HTTP client lacked the `create` right for a topic that is still missing',
   'transactions-stalled': 'Transactions have been open for over a minute',
   'publishes-lost':
-    'The hub has [not stored](../reference/limits.md#discarded-input) QoS 0 messages that a client published, or has dropped messages that a hook denied, in the last hour',
+    'The hub has [not stored](../reference/limits.md#discarded-input) messages that a client published in the last hour, and could not tell the client',
   'writer-throttled':
     'A producer [quota](../operations/access-control.md#devices) has been delaying a client for a minute or more',
   'volume-low': 'Like `disk-low`, for a [volume](../operations/volumes.md)',

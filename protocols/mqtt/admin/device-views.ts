@@ -81,6 +81,7 @@ export async function readDeviceDetail(
     countedSinceMs: record?.countedSinceMs,
     keepaliveSeconds: undefined,
     inflight: stored?.inflight ?? 0,
+    interruptedStamp: stored?.interruptedStamp,
     subscriptions: storedSubscriptions(clientId, stored?.subscriptions ?? []),
     will: stored?.will && toDeviceWill(stored.will),
     ...live?.detail,

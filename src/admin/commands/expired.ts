@@ -26,10 +26,11 @@ export async function countExpired(inquiry: Inquiry): Promise<number | null> {
   if (!(await expiry.hasCome())) return expiresAtMs;
   await countMissed(inquiry, 'expired', expiry.sinceMs(), async (name) => {
     const device = await messaging.devices.read(name);
-    if (device === undefined || device.connected || device.inflight !== 0) return false;
-    if (!(await expiry.spares?.(name).catch(() => true))) return true;
+    if (device === undefined || device.connected || device.inflight !== 0) return undefined;
+    if (!(await expiry.spares?.(name).catch(() => true)))
+      return { alreadySent: command.arrivalStamp <= (device.interruptedStamp ?? -1) };
     if (!isGroup(to)) expiresAtMs = null;
-    return false;
+    return undefined;
   });
   return expiresAtMs;
 }

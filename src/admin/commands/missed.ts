@@ -24,19 +24,21 @@ export function canExamine({ tally: { counts }, reader }: Inquiry): boolean {
   return !reader.isPartial && counts.waiting > 0;
 }
 
+/** @param missOf returns undefined for a device that may still get the command */
 export async function countMissed(
   { target, command, tally, reader, signal }: Inquiry,
   reason: 'expired' | 'unsubscribed',
   timeMs: number,
-  hasMissed: (name: string) => Promise<boolean>,
+  missOf: (name: string) => Promise<{ readonly alreadySent: boolean } | undefined>,
 ): Promise<void> {
   const names = tally.missingNames().filter((name) => tally.isWaiting(name));
-  const missed: string[] = [];
+  const missed: { readonly clientId: string; readonly alreadySent: boolean }[] = [];
   for (let start = 0; start < names.length && !signal.aborted; start += DEVICES_PER_STEP) {
     await yieldIfDue('queries');
     await Promise.all(
       names.slice(start, start + DEVICES_PER_STEP).map(async (name) => {
-        if (await hasMissed(name).catch(() => false)) missed.push(name);
+        const miss = await missOf(name).catch(() => undefined);
+        if (miss !== undefined) missed.push({ clientId: name, ...miss });
       }),
     );
   }
@@ -44,8 +46,9 @@ export async function countMissed(
   // A device may have acknowledged the command since the receipts were read.
   await reader.read(0, signal);
   if (reader.isPartial || target.messaging?.devices.receiptProblem() !== undefined) return;
-  for (const clientId of missed)
-    if (tally.isWaiting(clientId)) tally.add({ ...command, clientId, outcome: 'dropped', reason }, timeMs);
+  for (const miss of missed)
+    if (tally.isWaiting(miss.clientId))
+      tally.add({ ...command, ...miss, outcome: 'dropped', reason }, timeMs);
 }
 
 /** A group's command is not queued for a member that subscribes later, but a retained one reaches it. */
@@ -56,7 +59,9 @@ export async function countLateMembers(inquiry: Inquiry): Promise<void> {
   const topicId = hub.topics.get(command.topic)?.partitions[partition]?.topicId;
   if (!isGroup(to) || to === ALL || command.isRetained || !canExamine(inquiry)) return;
   if (messaging === undefined || topicId === undefined) return;
-  await countMissed(inquiry, 'unsubscribed', arrivalMsOf(hub, command), (name) =>
-    messaging.devices.isPast(name, { topic: mqttTopic, topicId, partition, offset }),
+  await countMissed(inquiry, 'unsubscribed', arrivalMsOf(hub, command), async (name) =>
+    (await messaging.devices.isPast(name, { topic: mqttTopic, topicId, partition, offset }))
+      ? { alreadySent: false }
+      : undefined,
   );
 }

@@ -147,8 +147,8 @@ export const HIDDEN_DEFINITIONS: readonly ConfigDefinition[] = [
     "Kafka's override for small segments in tests. Use segment.bytes, which accepts values from 1024.",
   ]),
   honoured(REJECTS_TOPIC_CONFIG, topicName(), '', [
-    'An existing topic that keeps the messages which validation refuses, with the reason. Their writers need write',
-    'access to it.',
+    'An existing topic that keeps the messages which validation refuses, with the reason. Setting it needs write',
+    'access to that topic, and read access to this one.',
   ]),
   honoured(STRATEGY_CONFIG, oneOf('topic-name', 'topic-record-name'), 'topic-name', [
     'With "topic-record-name", validation also accepts the schemas of the subjects "<topic>-<record name>".',

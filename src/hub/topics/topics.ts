@@ -13,6 +13,7 @@ import type {
   Topics,
   TopicView,
 } from '../../../protocols/port/index.ts';
+import { checkOwnRejects } from '../../../protocols/writes/rejects-setting.ts';
 import { StorageError } from '../../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../../config/broker-config.ts';
 import { illegalTopicName, isReservedTopicName } from '../../config/definitions/topic-names.ts';
@@ -249,6 +250,10 @@ export class HubTopics implements Topics {
       const overrides = others === 'kept' ? topic.record.config : {};
       const changed = applyConfigChanges(overrides, this.#options.defaultConfig, changes);
       if ('problem' in changed) return { error: 'invalid-config', message: changed.problem };
+      // A topic that an earlier release let name itself can still be altered.
+      const ownRejects = checkOwnRejects(name, changed.config);
+      if (ownRejects !== undefined && checkOwnRejects(name, topic.record.config) === undefined)
+        return { error: 'invalid-config', message: ownRejects };
       const volumes = volumesOf(changed.config, {});
       const isRebound = !isDeepStrictEqual(volumes, volumesOf(topic.record.config, {}));
       const rejection =
@@ -366,6 +371,7 @@ export class HubTopics implements Topics {
     }
     const problem =
       checkTopicConfig(config) ??
+      checkOwnRejects(name, config) ??
       checkConfigConflicts(config, internal ? INTERNAL_DEFAULTS : this.#options.defaultConfig);
     if (problem !== undefined) return { error: 'invalid-config', message: problem };
     if (this.#registry.get(name) !== undefined)

@@ -25,7 +25,7 @@ HTTP records      | stored | refused | refused | charged | refused | refused | r
 HTTP publish      | stored | refused | refused | charged | keyed   | refused | refused | stamped   | refused
 embedded produce  | stored | refused | STORED  | FREE    | refused | refused | refused | refused   | refused
 embedded publish  | stored | refused | STORED  | FREE    | keyed   | refused | refused | stamped   | refused
-schema rejects    | stored | refused | refused | charged | refused | emptied | refused | stamped   | refused
+schema rejects    | stored | refused | STORED  | charged | refused | emptied | refused | stamped   | refused
 queue dead letter | stored | held    | refused | charged | held    | emptied | emptied | stamped   | held
 sink dead letter  | stored | held    | STORED  | FREE    | held    | emptied | emptied | stamped   | held
 client event      | stored | STORED  | STORED  | charged | keyed   | STORED  | stored  | stamped   | STORED
@@ -35,6 +35,7 @@ const EXCEPTIONS = {
   'MQTT bridge': 'the configuration declares it, and it has no user',
   'embedded produce': 'the embedding process is not restricted',
   'embedded publish': 'the embedding process is not restricted',
+  'schema rejects': 'the rights of the user who named the rejects topic were checked then',
   'sink dead letter': 'the configuration declares it, and it has no user',
   'client event': 'the hub owns the topic and writes the value, without headers, and an event is never lost',
 };

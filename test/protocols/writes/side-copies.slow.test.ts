@@ -174,12 +174,12 @@ describe("a queue's dead-letter setting", () => {
   });
 });
 
-test('a user who may not read a topic cannot give it a rejects topic that it can read', async () => {
+test('naming a rejects topic needs read on the topic, and write on the rejects topic', async () => {
   const name = 'polylog.schema.rejects.topic';
   const socket = await KafkaSocket.connect(running.port('kafka'));
-  const attempts = async (source: string, value: string) => {
+  const attempts = async (source: string, value: string, isReadable = false) => {
     await create(source);
-    for (const topic of [source, `${source}-kafka`, `${source}-http`])
+    for (const topic of isReadable ? [] : [source, `${source}-kafka`, `${source}-http`])
       await deny('read', 'topic', topic, '*');
     const configs = [{ name, value, configOperation: 0 }];
     const resources = [{ resourceType: 2, resourceName: source, configs }];
@@ -202,6 +202,7 @@ test('a user who may not read a topic cannot give it a rejects topic that it can
   };
   const { NONE, TOPIC_AUTHORIZATION_FAILED: DENIED } = ERROR_CODES;
   expect(await attempts('payroll', ' readable')).toEqual([DENIED, DENIED, 403, 403]);
-  await deny('read', 'topic', 'unreadable', '*');
-  expect(await attempts('salaries', 'unreadable')).toEqual([NONE, NONE, 200, 201]);
+  await deny('write', 'topic', 'unwritable', '*');
+  expect(await attempts('doors', 'unwritable', true)).toEqual([DENIED, DENIED, 403, 403]);
+  expect(await attempts('salaries', 'writable', true)).toEqual([NONE, NONE, 200, 201]);
 });

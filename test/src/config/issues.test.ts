@@ -341,6 +341,13 @@ describe('topics and groups', () => {
       ],
     ],
     [
+      'a topic that is its own rejects topic',
+      `${LISTENER}[[topic]]\nname = "a"\nconfig = { "polylog.schema.rejects.topic" = "a" }`,
+      [
+        'polylog.toml:7: topic.a.config.polylog.schema.rejects.topic: topic "a" cannot be its own rejects topic; name another one in polylog.schema.rejects.topic',
+      ],
+    ],
+    [
       'reserved and colliding names',
       `${LISTENER}[[topic]]\nname = "__mqtt_x"\n[[topic]]\nname = "a.b"\n[[topic]]\nname = "a_b"`,
       [

@@ -56,6 +56,7 @@ export interface SessionStorage {
 export class DurableSession implements SessionPersistence {
   readonly sessionNumber: number;
   readonly received: ReceivedState;
+  readonly interruptedStamp: StoredSession['interruptedStamp'];
   expirySeconds: number;
   will: StoredWill | undefined;
   readonly #session: Session;
@@ -119,6 +120,7 @@ export class DurableSession implements SessionPersistence {
     this.sessionNumber = stored.session.sessionNumber;
     this.expirySeconds = stored.session.expirySeconds;
     this.will = stored.session.will;
+    this.interruptedStamp = stored.session.interruptedStamp;
     this.received = storage.received;
     session.replayEnds = stored.delivery.replayEnds && byTopicPartition(stored.delivery.replayEnds);
     this.#storedStarts = stored.subscriptions.flatMap(({ starts }) => starts);
@@ -355,6 +357,7 @@ export class DurableSession implements SessionPersistence {
       will,
       owner: this.#owner,
       wasPrepared: this.#wasPrepared,
+      interruptedStamp: this.interruptedStamp,
       ...(this.#isQueueOnly && { isPrepared: true, isQueueOnly: true, hasConnected: true }),
       ...(this.#hasOnlyStandIns && { hasOnlyStandIns: true }),
     };
@@ -371,7 +374,9 @@ export class DurableSession implements SessionPersistence {
   async afterReceipts(changes: SessionChanges): Promise<SessionChanges> {
     if (this.#drops !== undefined) await this.#drops;
     if ((await this.#session.receipts?.settle()) === false)
-      return changes.session ? { session: changes.session } : {};
+      return changes.session
+        ? { session: { ...changes.session, interruptedStamp: this.#host.hub.arrivals.next() } }
+        : {};
     const unstored = this.#unstoredChunks;
     if (unstored === undefined) return changes;
     return { ...changes, subscriptions: new Map([...unstored, ...(changes.subscriptions ?? [])]) };

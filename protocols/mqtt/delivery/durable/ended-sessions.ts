@@ -46,6 +46,7 @@ export interface Backlog {
   readonly unacknowledged: readonly StoredInFlight[];
   readonly held?: readonly HeldCommand[] | undefined;
   readonly replayEnds: Recipient['replayEnds'];
+  readonly interruptedStamp?: SessionContents['interruptedStamp'];
   /** False if the leader of a subscribed partition did not report its end. */
   readonly isCurrent: boolean;
   /** Whether the session keeps this message of the queue. */
@@ -181,7 +182,11 @@ export class EndedSessions {
   dropUnsubscribed(session: Session, backlog: Backlog): { receipts: Promise<void>; finished: Promise<void> } {
     const { hub, devices } = this.#options;
     const { clientId, principal } = session;
-    const scan = this.#createScan(clientId, principal, 'unsubscribed', () => backlog);
+    const interruptedStamp = session.durable?.interruptedStamp;
+    const scan = this.#createScan(clientId, principal, 'unsubscribed', () => ({
+      ...backlog,
+      interruptedStamp,
+    }));
     const count = (): void => {
       if (session.closed) devices.reportDropped(clientId, scan.client.dropped);
       else session.dropped += scan.client.dropped;
@@ -226,6 +231,7 @@ export class EndedSessions {
       unacknowledged: stored.inFlight?.filter(({ awaited }) => awaited !== 'pubcomp') ?? [],
       held: stored.held,
       replayEnds: stored.replayEnds && byTopicPartition(stored.replayEnds),
+      interruptedStamp: stored.interruptedStamp,
       isCurrent: stale.length === 0,
     };
   }
@@ -313,13 +319,13 @@ export class EndedSessions {
         partition,
         offset,
         verdict,
-        origin: { logSource },
+        origin: { logSource, stamp },
       }: Omit<QueuedMessage, 'verdict'> & { readonly verdict: ReturnType<Forecast> },
       sent?: Pick<StoredInFlight, 'wantsReceipt'>,
     ) => {
       if (!(await proceeds())) return false;
       const isReplay = sent !== undefined && !sent.wantsReceipt;
-      const origin = { source: partition, sourceOffset: offset, isReplay, logSource };
+      const origin = { source: partition, sourceOffset: offset, isReplay, logSource, stamp };
       outcomes.record(
         client,
         verdict === 'send' ? reason : verdict,
@@ -334,6 +340,7 @@ export class EndedSessions {
       const backlog = await scan.read();
       if (backlog === undefined) return true;
       let isComplete = backlog.isCurrent;
+      client.durable = { interruptedStamp: backlog.interruptedStamp };
       for (const wantsReceipt of part === 'others' ? [] : [undefined, true]) {
         const sent = backlog.unacknowledged.filter((entry) => entry.wantsReceipt === wantsReceipt);
         if (!(await queues.visitPositions(sent, (item) => drop(item, { wantsReceipt })))) isComplete = false;

@@ -336,11 +336,11 @@ export class HeldCommands {
     return this.#sender.isOversized(record, command.sends) ? 'unacknowledged' : undefined;
   }
 
-  #drop(entry: Entry, { message }: DecodedRecord, reason: DropReason): void {
+  #drop(entry: Entry, { message, stamp }: DecodedRecord, reason: DropReason): void {
     const session = this.#session;
     if (reason === 'not-authorized' && session.holdsDenied()) return;
-    if (!session.drop(reason, message, originAt(entry.command), { alreadySent: entry.command.wasSent }))
-      return;
+    const origin = { ...originAt(entry.command), stamp };
+    if (!session.drop(reason, message, origin, { alreadySent: entry.command.wasSent })) return;
     if (reason === 'queue-limit') session.perClient.skippedOffsets++;
     this.#remove(entry);
   }

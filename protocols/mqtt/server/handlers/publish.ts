@@ -358,14 +358,14 @@ function reject(
   route: Route,
   rejection: PublishRejection,
 ): undefined {
-  const { reasonCode, kept, isRetriable } = rejection;
+  const { kept, isRetriable } = rejection;
   const { inbound } = publish;
   if (kept !== undefined) client.publishes.addUnanswered(kept, publish.payloadEnd - publish.topicStart);
   if (
     client.session.version < 5 &&
     inbound !== undefined &&
     !isRetriable &&
-    isDropped(client, publish, route, reasonCode)
+    isDropped(client, publish, route, rejection)
   ) {
     // Rejected like a QoS 0 message, and then acknowledged.
     client.publishes.reject(rejection, undefined);
@@ -380,9 +380,9 @@ function isDropped(
   { context }: ConnectedClient,
   publish: Publish,
   route: Route,
-  reasonCode: number,
+  { reasonCode, isInvalidDelay }: PublishRejection,
 ): boolean {
-  if (reasonCode === REASON.PAYLOAD_FORMAT_INVALID) return true;
+  if (reasonCode === REASON.PAYLOAD_FORMAT_INVALID || isInvalidDelay) return true;
   if (reasonCode === REASON.NOT_AUTHORIZED && context.options.deniedAction === 'drop') return true;
   return publish.qos === 1 && isBridgeStateTopic(route.mqttTopic);
 }

@@ -5,6 +5,8 @@ import { RecentClients } from '../../wire/limits/recent-clients.ts';
 
 /** These rejections have problems of their own. */
 const REPORTED_ELSEWHERE: readonly number[] = [REASON.NOT_AUTHORIZED, REASON.PAYLOAD_FORMAT_INVALID];
+/** A message can quote a topic of 65,535 bytes. */
+const REASON_LENGTH_MAX = 300;
 
 export class InputLosses {
   readonly #losses: RecentClients<InputLoss>;
@@ -25,10 +27,18 @@ export class InputLosses {
   addRefused(
     { clientId, owner }: Pick<InputLoss, 'clientId' | 'owner'>,
     reasonCode: number,
+    message: string,
     count: number,
   ): void {
     if (count > 0 && !REPORTED_ELSEWHERE.includes(reasonCode))
-      this.add({ clientId, owner, count, mayBeMore: false, cause: 'refused' });
+      this.add({
+        clientId,
+        owner,
+        count,
+        mayBeMore: false,
+        cause: 'refused',
+        reason: message.slice(0, REASON_LENGTH_MAX),
+      });
   }
 
   /** Largest first. */

@@ -66,7 +66,8 @@ export function storeDelayed(
   if (queue.partition.reopening) return queue.partition.reopening.then(() => undefined);
   const admission = queue.admit([message]);
   if (admission.refused === 'unavailable') return queue.requestRoom(message).then(toVerdict);
-  if (admission.refused !== undefined) return toRejection(admission);
+  if (admission.refused !== undefined)
+    return { ...toRejection(admission), isInvalidDelay: admission.refused === 'invalid' };
   const record = admission.records[0]!;
   let offset = -1;
   const logWritten = hub.publish(queue.partition, (writer) => {

@@ -26,7 +26,7 @@ export function checkTopic(
       route.delay === undefined
         ? `Topic "${route.key}" is reserved, too long or has no inbound mapping`
         : `Topic "${route.key}" must have the form $delayed/<seconds>/<topic>`;
-    return { reasonCode: route.rejectionCode, message };
+    return { reasonCode: route.rejectionCode, message, isInvalidDelay: route.delay !== undefined };
   }
   if (authorizePublish(hub, principal, namedRoute, hasPayload)) return undefined;
   const denial = namesUser ? `${principal.name} is not authorized` : 'Not authorized';

@@ -21,6 +21,7 @@ export type SentPosition = Omit<StoredInFlight, 'packetId' | 'awaited'>;
 /** Persists the changes of a session. Implemented and documented by `DurableSession`. */
 export interface SessionPersistence {
   readonly sessionNumber: number;
+  readonly interruptedStamp: number | undefined;
   expirySeconds: number;
   will: StoredWill | undefined;
   readonly received: ReceivedTracker;

@@ -13,6 +13,7 @@ import type { MessageView } from '../../wire/records/message-view.ts';
 import { INVALID_RECEIPT_ID } from '../../wire/records/receipt-request.ts';
 import { EventTopic } from '../events/event-topic.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
+import { mayHaveBeenSent, type StoredSession } from '../state-records/session-records.ts';
 import type { Origin } from '../subscriptions/log-source.ts';
 import { type AddressDrop, type DropListener, LOSSES, type LossReason, type Outcome } from './outcome.ts';
 import {
@@ -26,6 +27,7 @@ import { type BlockHolder, RecentOutcomes } from './recent-outcomes.ts';
 /** A connected session, or a stored one that is ending. */
 export interface Recipient extends BlockHolder, ReceiptClient {
   readonly forwarder?: DropListener | undefined;
+  durable?: Pick<StoredSession, 'interruptedStamp'> | undefined;
   delivered: number;
   dropped: number;
   /** A run of losses with one reason is logged as one warning. */
@@ -207,7 +209,11 @@ export class Outcomes {
     const id = this.#receiptId(client, message, origin);
     if (id === undefined) return;
     const address = { mqttTopic: message.topicName, ...this.#positionOf(origin) };
-    const request = { id, ...address, alreadySent: packetId !== 0 || details?.alreadySent === true };
+    const alreadySent =
+      packetId !== 0 ||
+      details?.alreadySent === true ||
+      mayHaveBeenSent(client.durable?.interruptedStamp, origin.stamp);
+    const request = { id, ...address, alreadySent };
     if (id === INVALID_RECEIPT_ID) {
       const reason = `polylog.receipt must be ${RECEIPT_ID_FORM}`;
       this.#hub.log.warn('mqtt-receipt-id-invalid', { ...address, reason });

@@ -86,7 +86,8 @@ export function connectedSession(
 ): StoredSession {
   const staysUnowned = resumed !== undefined && resumed.owner === undefined && isUnverified(principal);
   const owner = isAccessEnforced && !staysUnowned ? principal : resumed?.owner;
-  const session = { sessionNumber, expirySeconds, disconnectedAtMs: -1, will, owner };
+  const { interruptedStamp } = resumed ?? {};
+  const session = { sessionNumber, expirySeconds, disconnectedAtMs: -1, will, owner, interruptedStamp };
   if (resumed !== undefined && isQueue(resumed))
     return {
       ...session,

@@ -105,6 +105,7 @@ export interface SessionContents {
   readonly inFlight?: StoredDelivery['inFlight'];
   readonly replayEnds?: StoredDelivery['replayEnds'];
   readonly passedStamp?: number | undefined;
+  readonly interruptedStamp?: StoredSession['interruptedStamp'];
   readonly held?: StoredDelivery['held'];
   readonly notes?: StoredDelivery['notes'];
   /** See {@link hasUsedName}. Release 0.10.0 omits it. */
@@ -163,6 +164,8 @@ export class SessionStore {
   /** Device states by client ID in the order of their last write, kept until they are taken. */
   #loadedDevices: Map<string, string> | undefined = new Map();
   #table: SessionTable | undefined;
+  /** Undefined in a cluster, whose coordinators notice an interrupted connection themselves. */
+  #openedStamp: number | undefined;
   #hasBacklogIndex = false;
   /** See stamp-record.ts. */
   stampCeiling = 0;
@@ -235,6 +238,7 @@ export class SessionStore {
       apply: (partition, key, value, offset) => store.apply(partition, key, value, offset),
     });
     store.index.removeOrphans();
+    store.#openedStamp = hub.arrivals.next();
     hub.memory.pressure.caches.add(() => store.clearCaches());
     if (store.#hasBacklogIndex) await store.#deleteBacklogIndex();
     return store;
@@ -317,7 +321,8 @@ export class SessionStore {
       locations,
     );
     if (sessionValue === undefined) return undefined;
-    const { session, subscriptions } = decodeSession(sessionValue);
+    const { session: decoded, subscriptions } = decodeSession(sessionValue);
+    const session = this.#afterCrash(decoded);
     const delivery = deliveryValue === undefined ? NO_DELIVERY : decodeDelivery(deliveryValue);
     const baseId = baseHead && snapshotIdOf(baseHead);
     const snapshot =
@@ -397,6 +402,7 @@ export class SessionStore {
       ...(held && { held }),
       ...(notes && { notes }),
       hasUsedName: hasUsedName(stored.session),
+      interruptedStamp: stored.session.interruptedStamp,
       replayEnds,
       passedStamp: stored.delivery.checkpoint?.passedStamp,
       will,
@@ -411,7 +417,15 @@ export class SessionStore {
     const [value] = await this.#readValues(partition, entry, [
       { offset: entry.sessionOffset, kind: 'session' },
     ]);
-    return value && decodeSession(value).session;
+    return value && this.#afterCrash(decodeSession(value).session);
+  }
+
+  /** On a single node, a session that is taken up while its record says "connected" was interrupted by a crash. */
+  #afterCrash(session: StoredSession): StoredSession {
+    const interruptedStamp = this.#openedStamp;
+    return session.disconnectedAtMs < 0 && interruptedStamp !== undefined
+      ? { ...session, interruptedStamp }
+      : session;
   }
 
   /** Like {@link readForUpdate}, for the session record alone. */

@@ -38,6 +38,8 @@ export interface PublishRejection {
   readonly isRetriable?: boolean;
   /** The configuration or a limit prevents the creation of the Kafka topic. */
   readonly isTopicRefused?: boolean;
+  /** The delay of a `$delayed/` topic is malformed or too long. */
+  readonly isInvalidDelay?: boolean;
   /** The part of the payload that does not match the topic's schema. */
   readonly field?: string;
   /** The write to the rejects topic, which the response waits for. */

@@ -1,7 +1,7 @@
 // Record formats of `__mqtt_sessions`. A key is a kind byte followed by the UTF-8 client ID; a value starts with its
 // version. A client's records share one partition, so related changes are written as one atomic batch.
 //
-//   s  session: number, expiry interval, disconnect time, will, owner
+//   s  session: number, expiry interval, disconnect time, will, owner; optionally, the interrupted stamp
 //   u  a chunk of subscriptions (subscription-record.ts)
 //      or the held commands of an added device (held-record.ts)
 //   b  base cursors (delivery-record.ts)
@@ -86,6 +86,16 @@ export interface StoredSession {
   readonly hasConnected?: boolean | undefined;
   /** Every connection so far had an empty client ID. Release 0.10.0 ignores this. */
   readonly hasOnlyStandIns?: boolean | undefined;
+  /**
+   * Set once a connection has ended without storing its progress, as in a crash. The messages up to this arrival stamp may
+   * have been sent, although they are not in flight. Release 0.11.0 ignores this.
+   */
+  readonly interruptedStamp?: number | undefined;
+}
+
+/** Whether a crash may have lost the record that a message was sent. A message without a stamp has 0. */
+export function mayHaveBeenSent(interruptedStamp: number | undefined, stamp = 0): boolean {
+  return interruptedStamp !== undefined && stamp <= interruptedStamp;
 }
 
 /** Whether no client knows of the session, which has no connection. */
@@ -179,6 +189,7 @@ export function encodeSession(session: StoredSession): Buffer {
   writer.integer(Math.max(0, disconnectedAtMs));
   if (will) writeWill(writer, will);
   if (owner) writer.bytes(packOwner(owner));
+  if (session.interruptedStamp !== undefined) writer.integer(session.interruptedStamp);
   return writer.finish();
 }
 
@@ -248,8 +259,9 @@ export function decodeSession(value: Buffer): {
           ...(head.hasConnected && { hasConnected: true }),
           ...(head.hasOnlyStandIns && { hasOnlyStandIns: true }),
         };
-  if (version > 1) return { session, subscriptions: undefined };
-  return { session, subscriptions: readList(parser, 4, () => readSubscription(parser)) };
+  if (version === 1) return { session, subscriptions: readList(parser, 4, () => readSubscription(parser)) };
+  if (parser.remaining === 0) return { session, subscriptions: undefined };
+  return { session: { ...session, interruptedStamp: parser.integer() }, subscriptions: undefined };
 }
 
 /** Reads the fields that are indexed, without allocating the will. `willDelaySeconds` is −1 if there is none. */

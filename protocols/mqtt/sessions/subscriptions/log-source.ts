@@ -119,6 +119,8 @@ export interface Origin {
   readonly logSource?: LogSource | undefined;
   /** Set if the session gets the record only because it asked for history. Such a delivery causes no receipt. */
   readonly isReplay?: boolean;
+  /** The arrival stamp, which a drop needs for its receipt. */
+  readonly stamp?: number;
   /** A recent reading of the clock, which saves one for each recipient. */
   readonly nowMs?: number;
   /** Set for a command of an added device; see `StoredInFlight.commandSends`. */

@@ -1,6 +1,7 @@
-// Copies invalid messages to a rejects topic, with the access rights and quotas of their writers.
+// Copies invalid messages to a rejects topic, under the quotas of their writers. See rejects-setting.ts for the access rights.
 
 import { ownerOf } from '../../../../protocols/access/owners.ts';
+import { mappingOf } from '../../../../protocols/mapping/hub-mapping.ts';
 import type {
   AppendRejected,
   Hub,
@@ -11,7 +12,6 @@ import type {
 } from '../../../../protocols/port/index.ts';
 import { storedBytes } from '../../../../protocols/writes/plain-record.ts';
 import { chargeStored } from '../../../../protocols/writes/quota.ts';
-import { authorizeTopic } from '../../../../protocols/writes/record-access.ts';
 import { prepareSideCopy, type SideCopyRequest } from '../../../../protocols/writes/side-copy.ts';
 import { FairShare } from '../../../../storage/base/fair-share.ts';
 import { withDeadline } from '../../../../storage/base/timeout.ts';
@@ -54,8 +54,8 @@ export class Rejects {
     if (typeof topic === 'string') return void onDone(topic);
     const { protocol, principal } = message;
     const copy = prepareSideCopy(hub, topic, {
-      principal,
-      content: message,
+      principal: undefined,
+      content: this.#reachesOtherCustomer(source, topic, message) ? { ...message, key: null } : message,
       keepsKey: true,
       headerPrefix: HEADER_PREFIX,
       reasons: reasonsOf(source, message, verdict),
@@ -83,14 +83,26 @@ export class Rejects {
   }
 
   /** Returns the rejects topic, or why it cannot take the message. */
-  #target(name: string, { principal, headers }: InvalidMessage): TopicView | string {
-    const { access, topics } = this.#hub;
+  #target(name: string, { headers }: InvalidMessage): TopicView | string {
     // A bridge, a sink or a consumer may feed the rejects topic back into the validated one.
     if (headers.some((header) => header.name.toString('latin1', 0, HEADER_PREFIX.length) === HEADER_PREFIX))
       return 'the message comes from a rejects topic';
-    return (
-      authorizeTopic(access, principal, name)?.message ?? topics.get(name) ?? `topic "${name}" does not exist`
-    );
+    return this.#hub.topics.get(name) ?? `topic "${name}" does not exist`;
+  }
+
+  /** Whether the key would make the copy a message of a customer to whom the original does not belong. */
+  #reachesOtherCustomer(
+    source: TopicView,
+    target: TopicView,
+    { key, headers, mqttTopic }: InvalidMessage,
+  ): boolean {
+    const { access } = this.#hub;
+    if (!access.hasDeviceRules || key === null) return false;
+    const mapping = mappingOf(this.#hub);
+    const own = access.customersIn(mqttTopic ?? mapping.topicOfUnstored(source.name, { key, headers }));
+    const reached = access.customersIn(mapping.topicOfUnstored(target.name, { key, headers: [] }));
+    // An original whose topic names the devices of several customers may belong to any of them.
+    return reached.length > 0 && (own.length === 0 || new Set([...own, ...reached]).size > 1);
   }
 }
 

@@ -329,8 +329,11 @@ export class Coordinator {
     const records = [...finalRecords, holderRecord(clientId, undefined)];
     const stored = await this.state.store.readSession(clientId);
     if (stored !== undefined) {
+      const isInterrupted =
+        departure !== undefined && !finalRecords.some(({ key }) => key[0] === RECORD_KIND.DELIVERY);
       const session = {
         ...stored,
+        ...(isInterrupted && { interruptedStamp: this.#options.hub.arrivals.next() }),
         expirySeconds: expirySeconds ?? stored.expirySeconds,
         disconnectedAtMs: this.#options.hub.clock.now(),
         will: keepsWill ? stored.will : undefined,

@@ -543,16 +543,27 @@ describe('an open hub', async () => {
   it('keeps no message twice, and none in a validated topic', async () => {
     await prepare('again');
     await errorOf('again', record(BAD, [['polylog.reject.reason', Buffer.from('earlier')]]));
-    await create('loop', 'loop');
+    await create('loop', 'again');
     await errorOf('loop', record(BAD));
     expect([await status('again'), await status('loop')]).toMatchObject([
       { kept: 0, notKept: 1, lastNotKept: { reason: 'the message comes from a rejects topic' } },
       {
         kept: 0,
         notKept: 1,
-        lastNotKept: { reason: 'topic "loop" must not set polylog.schema.validation=true' },
+        lastNotKept: { reason: 'topic "again" must not set polylog.schema.validation=true' },
       },
     ]);
+  });
+
+  it('refuses a topic as its own rejects topic', async () => {
+    const config = { 'polylog.schema.rejects.topic': 'own' };
+    const refusal = {
+      status: 400,
+      body: { error: { message: expect.stringContaining('its own rejects topic') } },
+    };
+    expect(await request('POST', '/api/v1/topics', { topic: 'own', config })).toMatchObject(refusal);
+    await request('POST', '/api/v1/topics', { topic: 'own' });
+    expect(await request('PATCH', '/api/v1/topics/own', { config })).toMatchObject(refusal);
   });
 
   it('gives retriable errors while the registry is unavailable', async () => {
@@ -597,7 +608,7 @@ describe('an open hub', async () => {
   });
 });
 
-it('keeps a message only if its writer may write to the rejects topic, and shows failures only to readers', async () => {
+it('keeps the message of a writer who may not write to the rejects topic, and shows failures only to readers', async () => {
   const running = await startSecureHub(configOf('auth = ["plain"]', USERS_AND_RULES));
   onTestFinished(() => running.stop());
   const { prepare, status } = fixtureOf(running, 'root');
@@ -608,14 +619,13 @@ it('keeps a message only if its writer may write to the rejects topic, and shows
   expect(await status('plant')).toMatchObject({
     invalid: 1,
     lastFailure: { user: 'alice' },
-    lastNotKept: { reason: 'user "alice" may not write to topic "plant-rejects"' },
+    kept: 1,
   });
   const rule = { effect: 'allow', kind: 'topic', prefixed: false } as const;
   await running.hub.rules.add(TEST_ACTOR, [
-    { ...rule, user: 'alice', operations: ['write'], name: 'plant-rejects' },
     { ...rule, user: 'bob', operations: ['describe'], name: 'plant' },
   ]);
   await publish(client, 'plant/alice/a', { payload: 'second' });
-  expect(await valuesOf(running.hub, 'plant-rejects')).toEqual(['second']);
+  expect(await valuesOf(running.hub, 'plant-rejects')).toEqual([BAD, 'second']);
   expect(await status('plant', 'bob')).toMatchObject({ invalid: 2, lastFailure: null });
 });
