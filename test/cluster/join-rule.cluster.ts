@@ -105,7 +105,7 @@ describe.each(CLUSTER_MODES)('a %s cluster', (mode) => {
     await expectRefusal(/a release before 0\.11\.0: 2; upgrade every node to 0\.11\.0.*or stop all nodes/);
   });
 
-  test('of 0.10.0 below level 10 is refused until its upgrade', async () => {
+  test('of 0.11.0 below level 10 is refused until its upgrade', async () => {
     const { cluster, first, second, expectRefusal, checkData } = await open(VERSION_0_2_0);
     for (const hub of cluster.hubs) hub.upgrade(released);
     await cluster.recover();

@@ -21,8 +21,8 @@ export const MQTT_RULES = {
       ['protocols/mqtt/sessions/persistence/received-state.ts', 'number >= firstNumber &&', ''],
       [
         'protocols/mqtt/server/cluster/sessions/publish-scanner.ts',
-        'Math.max(pass.fromOffset, partition.logStartOffset)',
-        'partition.logStartOffset',
+        'readRanges(partition, pass.fromOffset,',
+        'readRanges(partition, 0,',
       ],
     ],
   },
