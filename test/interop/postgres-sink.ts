@@ -105,9 +105,14 @@ const givenUp = postgresCase(
   'sends 21.5 again after a kill and a change of its column',
   async (server, keys) => {
     await server.query(`CREATE TABLE history (id integer, temp integer);
+    CREATE TABLE lettered (LIKE history);
     CREATE TABLE latest (id integer PRIMARY KEY, temp integer)`);
     const shared = { topics: ['plant'], columns: columnsOf({ id: 'value.id', temp: 'value.temp' }) };
-    const sinks = [sinkOf(keys, 'history', shared), sinkOf(keys, 'latest', { ...shared, upsert: ['id'] })];
+    const sinks = [
+      sinkOf(keys, 'history', shared),
+      sinkOf(keys, 'latest', { ...shared, upsert: ['id'] }),
+      sinkOf(keys, 'lettered', { ...shared, dead_letter_topic: 'dead' }),
+    ];
     const { path, remove } = temporaryDirectory();
     const start = async () => new SinkHub(await startHubProcess(path, stringify({ sink: sinks })), path);
     let hub = await start();
@@ -129,12 +134,14 @@ const givenUp = postgresCase(
         await hub.command(`sinks redrive ${name}`);
         await hub.untilView({ state: 'running', givenUp: 0, lag: 0 }, name);
       }
-      deepEqual((await server.query('SELECT temp FROM history ORDER BY 1')).flat(), [
-        '20',
-        '21.5',
-        '22.5',
-        '23',
-      ]);
+      doesNotMatch((await hub.command('status')).output, /has not delivered/);
+      for (const table of ['history', 'lettered'])
+        deepEqual((await server.query(`SELECT temp FROM ${table} ORDER BY 1`)).flat(), [
+          '20',
+          '21.5',
+          '22.5',
+          '23',
+        ]);
       deepEqual((await server.query('SELECT temp FROM latest ORDER BY id')).flat(), ['23', '22.5']);
     } finally {
       await hub.process.kill();

@@ -247,13 +247,28 @@ export class RunningSink {
     if (context.isPaused) hub.log.info('sink-paused', fields);
     else hub.log.info('sink-started', fields);
     this.#stopListening = hub.topics.onChange(({ kind, topic }) => {
-      if (kind !== 'deleted' && isSource(options, topic)) this.#copy(context, topic.partitions);
+      if (isSource(options, topic)) {
+        if (kind !== 'deleted') this.#copy(context, topic.partitions);
+      } else if (kind === 'deleted') this.#forgetFormerSource(topic.partitions);
     });
     this.#copy(context, sourcePartitions(hub, options));
     if (writer.cursors !== undefined && !context.isPaused)
       void watchCursors(context, writer.cursors, () =>
         [...this.#copiers.values()].map(({ copier }) => copier),
       );
+  }
+
+  /** Deletes the cursors of a deleted topic that the sink no longer selects, or the next start would list a loss. */
+  #forgetFormerSource(partitions: readonly Partition[]): void {
+    const { table, options } = this.#parts;
+    const unused = partitions.filter((each) => table.cursorOf(options.name, each));
+    if (unused.length === 0 || !this.isOwner) return;
+    table
+      .write(
+        options.name,
+        unused.map((partition) => [partition, null]),
+      )
+      .catch(() => {});
   }
 
   #copy(context: CopierContext, partitions: readonly Partition[]): void {

@@ -162,6 +162,19 @@ it('lists no loss for a deleted topic that it has copied, unless it was not runn
   expect(await problemsOf(node.hub)).not.toContain('sink-dropping');
 });
 
+it('lists no loss for a deleted topic that it no longer selects', async () => {
+  const node = await withRejects();
+  const { broker } = node.hub;
+  await reloadSinks(broker, sinkToml('out', node.endpoint.url, '["yard"]'));
+  await node.until({ state: 'running', partitions: 0 });
+  const stateEnd = () => broker.hub.topics.partition('__sink_cursors', 0)!.highWatermark;
+  const endBefore = stateEnd();
+  await command(node.hub, 'topics delete plant');
+  await eventually(() => expect(stateEnd()).toBeGreaterThan(endBefore));
+  await node.restart();
+  expect(await problemsOf(node.hub)).not.toContain('sink-dropping');
+});
+
 it('dismisses only the named records', async () => {
   const node = await withRejects();
   expect(await dismiss(node.hub, { records: [{ topic: 'plant', partition: 0, offset: 3 }] })).toEqual({
