@@ -54,6 +54,16 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
     await expectCommands(again, 'next');
   });
 
+  test("a customer's session is no obstacle, and the device's name is then reserved", async () => {
+    await fleet.broker.hub.users.put(TEST_ACTOR, 'acme/ann', { password: 'secret' }, 'create');
+    await fleet.settle();
+    await fleet.leave(await fleet.logIn('acme/ann', { clientId: 'b-4' }), '~acme~b-4');
+    await fleet.add('b-4');
+    await fleet.command('b-4', 'first');
+    await expectWaiting(fleet, 'b-4', false, 'first');
+    expect((await fleet.logIn('acme/ann', { clientId: 'b-4' })).connack.returnCode).toBe(5);
+  });
+
   test('they arrive if the other user stays connected, or its session has ended', async () => {
     for (const name of ['busy', 'ended']) await addAfter(fleet, 'admin', name, 'status/other');
     const other = await fleet.logIn('admin', { clientId: 'busy' });
