@@ -13,7 +13,7 @@ const CHECK_MS = 3_600_000;
 const ATTEMPT_MS = 10_000;
 /** An attempt that nobody awaits follows a pause of this multiple of the last one's duration, within these bounds. */
 const PAUSE_FACTOR = 20;
-const PAUSE_MS_MAX = 1000;
+const PAUSE_MS_MAX = 5000;
 const RETRY_MS_MIN = 5000;
 const RETRY_MS_MAX = 30_000;
 

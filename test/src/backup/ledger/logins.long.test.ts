@@ -1,11 +1,13 @@
 import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { LoginCopy } from '../../../../src/backup/ledger/login-copy.ts';
 import { eventually } from '../../../helpers/wait.ts';
 import { unpackFixture } from '../../../release/data-archive.ts';
 import { captureCommand } from '../../cli/run-command.ts';
 import { type Fleet, openFleet, PASSWORD } from '../../customers/fixture.ts';
 import { directoryTarget, newDirectory, restore, takePoint } from '../../customers/restoring.ts';
+import { spyOn } from '../points/fixture.ts';
 
 const MODES = ['one node', 'replicated'] as const;
 const STEPS = 'devices remove --repeat';
@@ -168,6 +170,19 @@ test.for(MODES)('a revocation succeeds with a warning while the target is away (
   expect(namesIn(await restore(`${point} --trial`))).toEqual(['admin', 'bob']);
 });
 
+test('a bulk addition does not wait for the target, and reaches it afterwards', async () => {
+  const { fleet, target, point: take } = await start('one node', ['truck']);
+  const point = await take();
+  renameSync(target.path, `${target.path}.away`);
+  const devices = Array.from({ length: 100 }, (_, index) => ({ name: `d-${index}`, password: null }));
+  const { ok, headers } = await request(fleet, 'POST device-logins:add', { devices });
+  expect([ok, headers.has('polylog-backed-up')]).toEqual([true, false]);
+  await eventually(async () => expect((await fleet.polylog('status')).out).toContain('could undo'));
+  renameSync(`${target.path}.away`, target.path);
+  await fleet.nodes[0].broker.continuousBackup.storeLedger();
+  expect(namesIn(await restore(`${point} --trial`))).toHaveLength(102);
+});
+
 test.for(['damaged', 'lost'])('the newest point stands in for a %s ledger, with a warning', async (fault) => {
   const { fleet, target, point: take } = await start('one node', ['stolen', 'truck']);
   const point = await take();
@@ -177,6 +192,16 @@ test.for(['damaged', 'lost'])('the newest point stands in for a %s ledger, with 
     if (fault === 'lost') rmSync(object);
     else writeFileSync(object, readFileSync(object).subarray(1));
 
+  const restored = await restore(point);
+  expect([restored.err, namesIn(restored)]).toEqual([expect.stringContaining(STEPS), ['admin', 'truck']]);
+});
+
+test('a point that is later than the ledger counts, as after a return to release 0.11.0', async () => {
+  const { fleet, point: take } = await start('one node', ['stolen', 'truck']);
+  const point = await take();
+  spyOn(LoginCopy.prototype, 'update').mockRejectedValue(new Error('unwritable'));
+  await run(fleet, 'devices remove stolen');
+  await fleet.stop();
   const restored = await restore(point);
   expect([restored.err, namesIn(restored)]).toEqual([expect.stringContaining(STEPS), ['admin', 'truck']]);
 });
@@ -213,11 +238,12 @@ test('a copy of the data directory that goes back in time still records its revo
   expect(namesIn(await restore(`${point} --trial`))).not.toContain('stolen');
 });
 
-test('a point of release 0.11.0 is restored, with the steps that bring its logins up to date', async () => {
+test("a point of release 0.11.0 gets the newest point's logins, and the steps for later changes", async () => {
   const directory = newDirectory();
   unpackFixture('ledger', 'backups', directory);
-  const restored = await restore(`file://${directory}/target`);
+  const restored = await restore(`file://${directory}/target --from 6f6a27a9-35f2522b2fa0/1`);
   expect(restored.err).toMatch(new RegExp(`release 0\\.11\\.0.*${STEPS}`, 's'));
+  expect(restored.out).toMatch(/rules applied: [1-9]/);
   expect(namesIn(restored)).toContain('a-1');
 });
 
