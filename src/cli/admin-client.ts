@@ -1,10 +1,12 @@
 // The CLI's client for the admin API.
+
 import type { IncomingMessage } from 'node:http';
 import { json, text as readText } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { connectAttempts } from '../../protocols/net/connect-attempts.ts';
 import { BACKED_UP_HEADER } from '../admin/http/backed-up-header.ts';
+import type { Page } from '../admin/http/paging.ts';
 import { outputOption } from './arguments.ts';
 import { CommandError, exitCodeOf } from './command-error.ts';
 import {
@@ -266,7 +268,7 @@ export class AdminClient {
     const separator = path.includes('?') ? '&' : '?';
     let cursor = '';
     do {
-      const page = await this.request<Fields & { items: Item[]; next: string | null }>(
+      const page = await this.request<Fields & Page<Item>>(
         'GET',
         `${path}${separator}limit=${PAGE_SIZE}${cursor === '' ? '' : `&cursor=${encodeURIComponent(cursor)}`}`,
       );

@@ -89,7 +89,8 @@ const jwtSchema = z.strictObject({
     .optional()
     .meta({ description: 'Claim that holds the user name. Unset: `sub`.' }),
   customer_claim: z.string().min(1).optional().meta({
-    description: 'Claim that names the customer. A token with it logs in as `CUSTOMER/USER`. Unset: none.',
+    description:
+      'Claim that names the customer, or a dotted path to it. A token with it logs in as `CUSTOMER/USER`. Unset: none.',
   }),
   clock_tolerance: duration(0, 600_000).optional().meta({
     description: 'How far in the future the `nbf` claim may be. Expiry has no tolerance. Unset: 30s.',

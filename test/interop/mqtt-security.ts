@@ -101,7 +101,8 @@ async function prepare(directory: string): Promise<{ config: string; attempts: A
   const issuer = await createIssuer(directory);
   const everyVersion = [
     { title: 'password', expected: 0, password: PASSWORD },
-    { title: 'JWT', expected: 0, password: await issuer.sign(USER) },
+    { title: 'JWT', expected: 0, password: await issuer.sign('pump9'), topic: 'plant/pump9/temp' },
+    { title: 'JWT of a user with a password', expected: 0x86, password: await issuer.sign(USER) },
     { title: 'certificate', expected: 0, ...(await certificates.client(USER)).files },
     { title: 'wrong password', expected: 0x86, password: 'wrong' },
     { title: 'wrong audience', expected: 0x86, password: await issuer.sign(USER, 'other') },

@@ -1,4 +1,4 @@
-// A hub with secured Kafka listeners, and a token endpoint. The user alice may use the topic "allowed".
+// A hub with secured Kafka listeners, and a token endpoint. The users alice and carol may use the topic "allowed".
 import { once } from 'node:events';
 import { writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
@@ -19,7 +19,7 @@ export interface SecureKafkaHub {
   readonly identityFile: string;
   /** Addresses of the listeners, named after the mechanisms that they accept. */
   readonly brokers: Readonly<Record<'all' | 'scram' | 'mtls', string>>;
-  /** Issues tokens for alice. Those from /short expire in seconds, and those from /foreign have another audience. */
+  /** Issues tokens for carol, who has no password. Those from /short expire in seconds, and those from /foreign have another audience. */
   readonly tokenUrl: string;
 }
 
@@ -55,15 +55,15 @@ export async function withSecureKafkaHub(use: (hub: SecureKafkaHub) => Promise<v
       { name: 'admin', password: PASSWORD, role: 'admin' },
       { name: 'alice', password: PASSWORD },
     ],
-    access: [
-      { user: 'alice', allow: ['read', 'write'], topic: 'allowed' },
-      { user: 'alice', allow: ['read'], group: 'readers' },
-    ],
+    access: ['alice', 'carol'].flatMap((user) => [
+      { user, allow: ['read', 'write'], topic: 'allowed' },
+      { user, allow: ['read'], group: 'readers' },
+    ]),
   });
   const hub = await startHubProcess(directory, config, []);
   const endpoint = createServer(async ({ url }, response) => {
     response.end(
-      await tokens.sign('alice', url === '/short' ? '5s' : '1h', url === '/foreign' ? 'other' : undefined),
+      await tokens.sign('carol', url === '/short' ? '5s' : '1h', url === '/foreign' ? 'other' : undefined),
     );
   });
   try {

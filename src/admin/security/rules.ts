@@ -5,7 +5,7 @@ import * as z from 'zod';
 import { qualify, qualifyingCustomer } from '../../../protocols/access/customers.ts';
 import { createRuleCheck } from '../../../protocols/access/new-rules.ts';
 import type { AccessDecision, AccessRuleView, Hub, Principal } from '../../../protocols/port/index.ts';
-import { RULE_OPERATIONS } from '../../config/definitions/access-rule.ts';
+import { RULE_OPERATIONS, reservesName } from '../../config/definitions/access-rule.ts';
 import { isReservedTopicName } from '../../config/definitions/topic-names.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -41,7 +41,14 @@ const newRuleSchema = z
   });
 
 const ruleSchema = z
-  .strictObject({ id: z.string(), source: sourceSchema, ...newRuleSchema.shape })
+  .strictObject({
+    id: z.string(),
+    source: sourceSchema,
+    ...newRuleSchema.shape,
+    reserves: z.literal(true).exactOptional().meta({
+      description: 'The rule closes a client ID or a share name to other users, so it outlasts its user.',
+    }),
+  })
   .meta({ id: 'AccessRule', description: 'An access rule.' });
 
 const newRulesSchema = z
@@ -96,12 +103,15 @@ export function ruleRoutes(server: HttpServer, { hub }: AdminTarget): void {
       operationId: 'listAccessRules',
       summary: 'List access rules by user and resource.',
       tags: ['access'],
-      querystring: pageQuery,
+      querystring: pageQuery.extend({
+        user: z.string().optional().meta({ description: 'Only the rules that name this user.' }),
+      }),
       response: { 200: rulePage, ...errorResponses },
     },
     handler: ({ query }) => {
       const sortedRules = hub.rules
         .list()
+        .filter(({ user }) => query.user === undefined || user === query.user)
         .map((rule) => ({ rule, key: `${rule.user} ${rule.kind} ${rule.name} ${rule.id}` }))
         .sort((a, b) => (a.key < b.key ? -1 : 1));
       const { items, next } = paginate(sortedRules, ({ key }) => key, query);
@@ -200,5 +210,5 @@ function withCreation(hub: Hub, subject: Principal, topic: string, write: Access
 }
 
 function ruleItem({ addedAtMs: _addedAtMs, ...rule }: AccessRuleView): RuleItem {
-  return { ...rule, operations: [...rule.operations] };
+  return { ...rule, operations: [...rule.operations], ...(reservesName(rule) && { reserves: true }) };
 }

@@ -1,6 +1,7 @@
 // Routes that manage users and their API tokens.
 import * as z from 'zod';
-import type { TokenView, UserView } from '../../../protocols/port/index.ts';
+import type { Hub, Principal, TokenView, UserView } from '../../../protocols/port/index.ts';
+import { reservesName } from '../../config/definitions/access-rule.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
@@ -41,6 +42,10 @@ const userSchema = z
     role: roleSchema.nullable(),
     source: sourceSchema,
     hasPassword: z.boolean(),
+    isDevice: z
+      .literal(true)
+      .exactOptional()
+      .meta({ description: 'An added device keeps its rules when it is deleted.' }),
     scram: z.array(z.strictObject({ mechanism: z.string(), iterations: count })),
     tokens: z.array(tokenSchema),
   })
@@ -74,6 +79,13 @@ export type TokenItem = z.output<typeof tokenSchema>;
 export type CreatedToken = z.output<typeof createdTokenSchema>;
 
 export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
+  const userItem = (user: UserView): UserItem => ({
+    ...user,
+    role: user.role ?? null,
+    scram: [...user.scram],
+    tokens: user.tokens.map(tokenItem),
+    ...(hub.users.devices.added.has(user.name) && { isDevice: true }),
+  });
   const requireUser = (userName: string): UserItem => {
     const user = hub.users.get(userName);
     if (user !== undefined) return userItem(user);
@@ -148,7 +160,7 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
     config: changeConfig,
     schema: {
       operationId: 'deleteUser',
-      summary: 'Delete a user and its tokens. Access rules that name it remain.',
+      summary: 'Delete a user, its tokens and its run-time allow rules, except those with `reserves`.',
       tags: ['users'],
       params: userParams,
       querystring: z.object({
@@ -159,6 +171,7 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
       response: { 204: z.null().meta({ description: 'The user was deleted.' }), ...errorResponses },
     },
     handler: async ({ principal, params: { name }, query: { external } }, reply) => {
+      if (!external) await deleteAllowRules(hub, principal, name);
       requireSuccess(
         await (external ? hub.users.removeExternal(principal, name) : hub.users.remove(principal, name)),
       );
@@ -211,8 +224,20 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
   });
 }
 
-function userItem(user: UserView): UserItem {
-  return { ...user, role: user.role ?? null, scram: [...user.scram], tokens: user.tokens.map(tokenItem) };
+/**
+ * Keeps a later user of this name from inheriting them. They go first, so that an interrupted request can be repeated.
+ * A device keeps its rules, because its name is blocked and its removal can be undone.
+ */
+async function deleteAllowRules({ users, rules }: Hub, actor: Principal, name: string): Promise<void> {
+  if (users.get(name)?.source !== 'runtime' || users.devices.added.has(name)) return;
+  const ids = rules
+    .list()
+    .filter(
+      (rule) =>
+        rule.user === name && rule.source === 'runtime' && rule.effect === 'allow' && !reservesName(rule),
+    )
+    .map(({ id }) => id);
+  if (ids.length > 0) requireSuccess(await rules.remove(actor, ids));
 }
 
 function tokenItem({ id, label, createdAtMs, expiresAtMs }: TokenView): TokenItem {

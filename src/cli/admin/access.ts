@@ -155,8 +155,8 @@ function addTestCommand(cli: CommandLine, parent: Command): void {
         };
         const decision = await admin.request<DecisionItem>('POST', '/api/v1/access/test', { body });
         print(cli.io, options, decision, ({ allowed, reason, rule }, columns) => {
-          const ruleTable = rule === null ? '' : `\n${table(HEADINGS, [itemCells(rule)], columns)}`;
-          return `${allowed ? 'ALLOWED' : 'DENIED'}\n${reason}\n${ruleTable}`;
+          const details = rule === null ? '' : `\n${ruleTable([rule], columns)}`;
+          return `${allowed ? 'ALLOWED' : 'DENIED'}\n${reason}\n${details}`;
         });
         if (!decision.allowed) throw new CommandError('');
       }),
@@ -254,6 +254,14 @@ function ruleCells({
     prefixed ? `${name}*` : name,
     from ?? null,
   ];
+}
+
+export async function rulesOfUser(admin: AdminClient, user: string): Promise<RuleItem[]> {
+  return Array.fromAsync(admin.items<RuleItem>(`${RULES_PATH}?user=${encodeURIComponent(user)}`));
+}
+
+export function ruleTable(rules: readonly RuleItem[], columns: number | undefined): string {
+  return table(HEADINGS, rules.map(itemCells), columns);
 }
 
 function itemCells(rule: RuleItem): readonly Cell[] {

@@ -2,6 +2,7 @@
 import { type Command, Option } from 'commander';
 import type { Role } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import type { RuleItem } from '../../admin/security/rules.ts';
 import type { UserItem } from '../../admin/security/users.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
@@ -17,12 +18,14 @@ import {
 } from '../subcommands.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import type { Cell } from '../terminal/table.ts';
+import { rulesOfUser, ruleTable } from './access.ts';
 import { readImportFile, rejectInvalidLines } from './import-file.ts';
 import { addTokenCommands, userPath } from './tokens.ts';
 
 interface UserOptions extends AdminOptions {
   readonly role?: Role | 'none';
   readonly withoutPassword?: boolean;
+  readonly newPassword?: boolean;
   readonly passwordHash?: string;
 }
 
@@ -65,18 +68,14 @@ export function addUserCommands(cli: CommandLine): void {
     toCells: userCells,
   });
   addChangeCommands(cli, users);
-  addAdminCommand(users, 'delete', 'delete a user and its tokens; its access rules remain', [
+  addAdminCommand(users, 'delete', 'delete a user, its tokens and its run-time allow rules', [
     'users delete pump7',
     'users delete pump7 --external',
   ])
     .argument('<name>')
     .option('--external', 'end the sessions of a user of the login service, a JWT or a certificate')
     .action(
-      adminAction(cli, async (admin, options: DeleteOptions, name: string) => {
-        await admin.request('DELETE', userPath(name) + (options.external ? '?external=true' : ''));
-        const text = options.external ? `Ended any sessions of user ${name}.` : `Deleted user ${name}.`;
-        print(io, options, { deleted: name }, () => `${text}\n`);
-      }),
+      adminAction(cli, (admin, options: DeleteOptions, name: string) => deleteUser(admin, name, options, io)),
     );
   addTokenCommands(cli, users);
   users
@@ -102,6 +101,32 @@ export function addUserCommands(cli: CommandLine): void {
         importUsers(admin, file, options, io),
       ),
     );
+}
+
+async function deleteUser(
+  admin: AdminClient,
+  name: string,
+  options: DeleteOptions,
+  io: CliIo,
+): Promise<void> {
+  if (options.external) {
+    await admin.request('DELETE', `${userPath(name)}?external=true`);
+    return print(io, options, { deleted: name }, () => `Ended any sessions of user ${name}.\n`);
+  }
+  const before = await rulesOfUser(admin, name);
+  await admin.request('DELETE', userPath(name));
+  // An administrator who has deleted itself cannot ask again.
+  const keptRules = before.length === 0 ? [] : await rulesOfUser(admin, name).catch(() => undefined);
+  const deletedRules = keptRules && before.filter(({ id }) => !keptRules.some((rule) => rule.id === id));
+  const section = (title: string, rules: readonly RuleItem[] = []): string =>
+    rules.length === 0 ? '' : `${title}:\n${ruleTable(rules, io.columns)}`;
+  print(io, options, { deleted: name, deletedRules, keptRules }, () =>
+    [
+      `Deleted user ${name}.\n`,
+      section('Deleted rules', deletedRules),
+      section('Rules that remain, and apply to a new user of this name', keptRules),
+    ].join(''),
+  );
 }
 
 function addChangeCommands(cli: CommandLine, users: Command): void {
@@ -138,14 +163,21 @@ function addChangeCommands(cli: CommandLine, users: Command): void {
     }),
   );
   addAdminCommand(users, 'alter', "change a user's role", [
-    'users alter maria --role operator',
+    'users alter maria --role operator --new-password',
     'users alter maria --role none',
   ])
     .argument('<name>')
     .addOption(new Option('--role <role>', 'the new role').choices([...ROLES, 'none']).makeOptionMandatory())
+    .addOption(
+      new Option('--new-password', 'also set a password, which a first role needs').conflicts(
+        'passwordStdin',
+      ),
+    )
+    .addHelpText('after', PASSWORD_HELP)
     .action(
       adminAction(cli, async (admin, options: UserOptions, name: string) => {
-        const body = { role: options.role === 'none' ? null : options.role };
+        const password = options.newPassword ? await readNewPassword(io) : undefined;
+        const body = { role: options.role === 'none' ? null : options.role, password };
         const user = await admin.request<UserItem>('PATCH', userPath(name), { body });
         await printItems(io, options, [user], HEADINGS, userCells);
       }),

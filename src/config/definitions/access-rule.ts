@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import { customerOfUser, DEVICE_LEVEL } from '../../../protocols/access/customers.ts';
 import { ANONYMOUS } from '../../../protocols/access/principals.ts';
-import { isTopicFilter } from '../../../protocols/mapping/topic-filter.ts';
+import { isTopicFilter, SHARE_PREFIX } from '../../../protocols/mapping/topic-filter.ts';
 import type { AccessRule, AccessRuleView, Operation, Principal } from '../../../protocols/port/index.ts';
 import { isNetwork } from '../address.ts';
 
@@ -161,6 +161,14 @@ export const hasDeviceLevel = ({ name }: Pick<AccessRule, 'name'>): boolean => n
 /** Whether a rule that is not an `mqtt` rule applies to every name. */
 export function isWildcardRule({ kind, name, prefixed }: AccessRule): boolean {
   return kind === 'cluster' || (name === '*' && !prefixed);
+}
+
+/** Whether the rule closes a client ID or a share name to other users. Deleting it would open that name to all. */
+export function reservesName(rule: AccessRule): boolean {
+  if (rule.effect !== 'allow') return false;
+  return rule.kind === 'group'
+    ? rule.name.startsWith(SHARE_PREFIX)
+    : rule.kind === 'client-id' && !isWildcardRule(rule);
 }
 
 /**

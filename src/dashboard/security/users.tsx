@@ -1,6 +1,10 @@
+import type { Page } from '../../admin/http/paging.ts';
+import type { RuleItem } from '../../admin/security/rules.ts';
 import type { UserItem } from '../../admin/security/users.ts';
 import { path, send } from '../api/client.ts';
+import { useApi } from '../api/hooks.ts';
 import { plural } from '../format/numbers.ts';
+import { withQuery } from '../state/route.ts';
 import { Input, Select, useFields } from '../ui/controls.tsx';
 import { Action, Confirm } from '../ui/dialog.tsx';
 import { Confirmation, Form } from '../ui/form.tsx';
@@ -9,8 +13,10 @@ import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
 import { ConnectedClients } from './connected-clients.tsx';
+import { describeRule } from './rule-model.ts';
 import { Tokens } from './tokens.tsx';
 
+const RULES_MAX = 1000;
 const ROLES = {
   '': 'None: access rules only',
   viewer: 'Viewer: reads everything',
@@ -73,13 +79,30 @@ function UserActions({ user }: { user: UserItem }) {
             onConfirm={() => send('DELETE', path`users/${name}`)}
           >
             This deletes <b>{name}</b> and its {plural(user.tokens.length, 'token')}, and ends its
-            connections. <ConnectedClients user={name} /> Access rules that name the user remain.
+            connections. <ConnectedClients user={name} />{' '}
+            {user.isDevice ? 'Its access rules remain.' : <RulesOfUser user={name} />}
           </Confirm>
         </>
       )}
       <Action label="Tokens" title={`API tokens of ${name}`} kind="quiet">
         {(close) => <Tokens user={name} close={close} />}
       </Action>
+    </>
+  );
+}
+
+/** Says what a deletion does to the user's rules. */
+function RulesOfUser({ user }: { user: string }) {
+  const { data } = useApi<Page<RuleItem>>(withQuery('access/rules', { user, limit: RULES_MAX }), 0);
+  if (!data?.items.length) return null;
+  const kept = data.items.filter(
+    ({ source, effect, reserves }) => source === 'file' || effect === 'deny' || reserves,
+  );
+  return (
+    <>
+      It also deletes {data.next && 'at least '}
+      {plural(data.items.length - kept.length, 'access rule')}.
+      {kept.length > 0 && ` These remain: ${kept.map(describeRule).join('; ')}.`}
     </>
   );
 }

@@ -112,12 +112,15 @@ export class HubAuthenticator implements Authenticator {
       );
       if (result === undefined) return this.#busy('jwt');
       if (typeof result === 'string') return this.#reject(origin, 'jwt', result);
+      // Whoever can choose a name at the identity provider would otherwise get that user's role and rules.
+      if (this.#hasPassword(result.user))
+        return this.#reject(origin, 'jwt', 'user-has-password', result.user);
       const isNotDeleted = this.#untilDeleted(result.user);
       return this.#accept(
         origin,
         'jwt',
         result.user,
-        () => result.isTrusted() && isNotDeleted(),
+        () => result.isTrusted() && isNotDeleted() && !this.#hasPassword(result.user),
         result.expiresAtMs,
       );
     } finally {
@@ -264,6 +267,10 @@ export class HubAuthenticator implements Authenticator {
       return { ...login, onAccepted: () => passwordChanges.onUse(user, credential) };
     passwordChanges.onUse(user, credential);
     return login;
+  }
+
+  #hasPassword(user: string): boolean {
+    return this.#credentialsOf(user).length > 0;
   }
 
   #credentialsOf(user: string): readonly Credential[] {

@@ -30,7 +30,7 @@ export interface User {
 }
 
 export class UserDirectory implements Roles {
-  /** Set while a login service is configured, because a new local user ends the service's logins of that name. */
+  /** Set while a login service or JWTs are in use, because a new local user can end their logins of that name. */
   revokesOnCreation = false;
   readonly devices = new DeviceMarkIndex();
   readonly #stored: StoredMap<StoredUser>;

@@ -55,7 +55,10 @@ export async function verifyJwt(
         return `claim-${config.audienceClaim}`;
       const user = payload[config.userClaim];
       if (typeof user !== 'string') return `claim-${config.userClaim}`;
-      const claimed = config.customerClaim === undefined ? undefined : payload[config.customerClaim];
+      const members =
+        config.customerClaim === undefined ? [] : membersOf(claimAt(payload, config.customerClaim));
+      if (members.length > 1) return `claim-${config.customerClaim}-has-several`;
+      const [claimed] = members;
       const customer = Number.isSafeInteger(claimed) ? String(claimed) : claimed;
       if (customer !== undefined) {
         if (typeof customer !== 'string' || customerNameProblem(customer) !== undefined)
@@ -78,6 +81,29 @@ export async function verifyJwt(
     }
   }
   return candidates.length === 0 ? 'unknown-key' : 'signature';
+}
+
+/** Follows a dotted path. At each level, the longest name wins, so a claim's own name may have dots. */
+function claimAt(claims: unknown, path: string): unknown {
+  if (!isObject(claims)) return undefined;
+  if (Object.hasOwn(claims, path)) return claims[path];
+  for (let dot = path.lastIndexOf('.'); dot > 0; dot = path.lastIndexOf('.', dot - 1))
+    if (Object.hasOwn(claims, path.slice(0, dot)))
+      return claimAt(claims[path.slice(0, dot)], path.slice(dot + 1));
+  return undefined;
+}
+
+/**
+ * Providers list memberships as `["acme"]`, or as `{"acme": {…}}`. The key of `{"customer": "acme"}` is no member,
+ * because every user would share it.
+ */
+function membersOf(claim: unknown): readonly unknown[] {
+  if (Array.isArray(claim)) return claim;
+  return isObject(claim) && Object.values(claim).every(isObject) ? Object.keys(claim) : [claim];
+}
+
+function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 function acceptsSameClaims(before: JwtConfig, after: JwtConfig | undefined): boolean {

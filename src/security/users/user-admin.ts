@@ -20,7 +20,13 @@ import type { UserGenerations } from './generations.ts';
 import { hashPassword, hashToken, verifyPassword } from './hashing.ts';
 import type { LoginQueue } from './login-queue.ts';
 import { type StoredToken, type StoredUser, withPassword } from './stored-user.ts';
-import { changeProblem, mergeScram, outdatedMechanism, rolePasswordProblem } from './user-change.ts';
+import {
+  changeProblem,
+  firstRoleProblem,
+  mergeScram,
+  outdatedMechanism,
+  rolePasswordProblem,
+} from './user-change.ts';
 
 const TOKENS_PER_USER_MAX = 100;
 const LABEL_LENGTH_MAX = 256;
@@ -120,6 +126,8 @@ export class HubUserAdmin implements UserAdmin {
       const addedAtMs = before?.addedAtMs ?? (change.isDevice && Math.floor(this.#parts.clock.now()));
       const after = withChange(before, change, newHash);
       const weakness = rolePasswordProblem(after.role, password);
+      const unproven = firstRoleProblem(before, change);
+      if (unproven !== undefined) return { error: 'invalid', field: 'password', message: unproven };
       outdated = outdatedMechanism(before, scram);
       return weakness === undefined ? { ...after, addedAtMs } : { error: 'invalid', message: weakness };
     });

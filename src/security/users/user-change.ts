@@ -17,7 +17,7 @@ import {
   userNameProblem,
 } from '../../config/definitions/user-names.ts';
 import { scramHashOf } from './hashing.ts';
-import type { StoredPassword } from './stored-user.ts';
+import type { StoredPassword, StoredUser } from './stored-user.ts';
 
 const ROLE_PASSWORD_LENGTH_MIN = 8;
 
@@ -66,6 +66,18 @@ export function rolePasswordProblem(
   if (role === undefined || password === undefined || [...password].length >= ROLE_PASSWORD_LENGTH_MIN)
     return undefined;
   return `The password of a user with the role ${role} must have at least ${ROLE_PASSWORD_LENGTH_MIN} characters.`;
+}
+
+/** Returns why the change may not give the user its first role. A hash does not show the length of its password. */
+export function firstRoleProblem(
+  before: StoredUser | undefined,
+  { role, password, passwordHash }: UserChange,
+): string | undefined {
+  if (!role || before === undefined || before.role !== undefined || (password ?? passwordHash) !== undefined)
+    return undefined;
+  if (![before, before.next].some((each) => each?.passwordHash !== undefined && !each.isGenerated))
+    return undefined;
+  return `A user's first role needs a new password of at least ${ROLE_PASSWORD_LENGTH_MIN} characters, because the current one may be shorter. With "polylog users alter", add --new-password.`;
 }
 
 /** The mechanism whose hash the change removes without naming it, because it is of the password being replaced. */

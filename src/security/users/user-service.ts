@@ -142,7 +142,8 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
           ({ auth }) => auth?.includes('mtls') || auth?.includes('jwt'),
         );
         applyLoginService();
-        directory.revokesOnCreation = loginService !== undefined;
+        directory.revokesOnCreation =
+          loginService !== undefined || next.listeners.some(({ auth }) => auth?.includes('jwt'));
         directory.declare(users);
         generations.declare(
           users.map(({ name }) => name),

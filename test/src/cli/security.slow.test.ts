@@ -27,7 +27,7 @@ beforeAll(async () => {
   const { publicKey, privateKey } = await generateKeyPair('ES256');
   const jwks = join(directory, 'jwks.json');
   await writeFile(jwks, JSON.stringify({ keys: [await exportJWK(publicKey)] }));
-  const jwt = new SignJWT({ sub: 'operator', iss: 'i', aud: 'a' }).setProtectedHeader({ alg: 'ES256' });
+  const jwt = new SignJWT({ sub: 'employee', iss: 'i', aud: 'a' }).setProtectedHeader({ alg: 'ES256' });
   logins['JWT'] = { POLYLOG_TOKEN: await jwt.setExpirationTime('1h').sign(privateKey) };
   const listeners = ['http', 'mqtt', 'kafka'].map((protocol) => {
     const scram = protocol === 'http' ? '' : ', "scram-sha-256", "scram-sha-512"';
@@ -42,6 +42,7 @@ beforeAll(async () => {
     POLYLOG_KAFKA: addressOf(hub, 'kafka'),
     POLYLOG_CA: certificates.caFile,
   };
+  await output('users create employee --role operator --without-password');
 });
 
 afterAll(async () => {
@@ -121,13 +122,13 @@ it('manages a user, its password and its tokens', async () => {
   expect(await canLogIn('maria', 'first password')).toBe(true);
   await output(`users passwd maria --password-hash ${(await output('users hash', 'second')).trim()}`);
   expect(await canLogIn('maria', 'second')).toBe(true);
-  await output('users alter maria --role admin');
+  await output('users alter maria --role admin --new-password', 'third password');
   const login = { POLYLOG_TOKEN: await output('users tokens create maria --expires 1h --label ci') };
   const { id } = JSON.parse(await output('users tokens list maria -o json', '', login));
   await output(`users tokens delete maria ${id}`);
   expect((await run('users list', '', login)).err).toBe('invalid credentials\n');
   await output('users delete maria');
-  expect(await canLogIn('maria', 'second')).toBe(false);
+  expect(await canLogIn('maria', 'third password')).toBe(false);
 });
 
 it('accepts a password with a no-break space on standard input, with a warning', async () => {

@@ -143,11 +143,12 @@ describe('limits before authentication', () => {
 
 describe('re-authentication', () => {
   test('a session ends with its token unless it is renewed', async () => {
+    await kafka.hub.users.put(TEST_ACTOR, 'employee', { role: 'admin' }, 'create');
     const fire = captureTimers();
     const minutesOf = async (socket: KafkaSocket, lifetime: string) => {
       const response = await authenticate(
         socket,
-        bearer(await kafka.tokens.sign('admin', lifetime)),
+        bearer(await kafka.tokens.sign('employee', lifetime)),
         'OAUTHBEARER',
       );
       return Math.round(response.sessionLifetimeMs / 60_000);

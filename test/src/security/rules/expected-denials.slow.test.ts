@@ -88,7 +88,7 @@ test("a JWT user's denied subscription is only on its page, unlike its publishes
   tab.send({ cmd: 'publish', topic: 'payroll/x', payload: '1', qos: 1, messageId: 2 });
   await tab.expect('puback');
   expect(await fleet.alarms()).toEqual([1, 1]);
-  await fleet.addDevice('pump');
+  await fleet.polylog('devices add pump --certificate');
   expect(await subscribe(await fleet.withJwt('pump', { clientId: 'pump' }), 'payroll/#')).toBe(
     NOT_AUTHORIZED,
   );
@@ -97,7 +97,7 @@ test("a JWT user's denied subscription is only on its page, unlike its publishes
 
 test('the list counts a closed tab, and shows devices, sessions and publishers', async () => {
   const fleet = await open();
-  await fleet.addDevice('pump');
+  await fleet.polylog('devices add pump --certificate');
   const tab = await fleet.withJwt('ann', { clientId: 'tab' });
   expect(await fleet.listed()).toContain('tab');
   const sensor = await fleet.backend({ clientId: 'sensor' });

@@ -186,3 +186,27 @@ test('starts during a provider outage, keeps the last good keys and follows a ro
   expect(login.isValid()).toBe(false);
   accepted(await logIn(second.sign()));
 });
+
+test.each([
+  ['org', { org: ['acme'] }, 'acme/pump'],
+  ['org', { org: [42] }, '42/pump'],
+  ['org', { org: { acme: { id: '7' } } }, 'acme/pump'],
+  ['org', { org: { acme: {} } }, 'acme/pump'],
+  ['cognito:groups', { 'cognito:groups': ['acme'] }, 'acme/pump'],
+  ['app_metadata.customer', { app_metadata: { customer: 'acme' } }, 'acme/pump'],
+  ['a.b', { 'a.b': 'acme', a: { b: 'borg' } }, 'acme/pump'],
+  ['https://app.example/org', { 'https://app.example/org': 'acme' }, 'acme/pump'],
+  ['https://app.example/meta.org', { 'https://app.example/meta': { org: ['acme'] } }, 'acme/pump'],
+  ['app_metadata.customer', { app_metadata: {} }, 'pump'],
+  ['org', { org: [] }, 'pump'],
+  ['constructor', {}, 'pump'],
+  ['org', { org: ['acme', 'borg'] }, 'claim-org-has-several'],
+  ['org', { org: { acme: {}, borg: {} } }, 'claim-org-has-several'],
+  ['org', { org: { customer: 'acme' } }, 'claim-org'],
+  ['org', { org: [['acme']] }, 'claim-org'],
+  ['org', { org: null }, 'claim-org'],
+])('with the customer claim %s, %j gives %s', async (claim, changes, expected) => {
+  const { logIn, logged } = await open(`${FROM_FILE}, customer_claim = "${claim}"`);
+  const { principal } = await logIn(first.sign(changes));
+  expect(principal?.name ?? /"reason":"([^"]*)"/.exec(logged.at(-1)!)![1]).toBe(expected);
+});
