@@ -60,6 +60,8 @@ const SHARED_WITH_DASHBOARD = [
   'protocols/mapping/topic-filter.ts',
   'protocols/records/reading-number.ts',
   'storage/base/time-spec.ts',
+  'storage/base/time-text.ts',
+  'storage/base/zone-names.ts',
 ];
 
 const SCHEMA_FORMATS = 'src/features/schemas/formats/';

@@ -1,31 +1,39 @@
 // Replay start positions, given by the SUBSCRIBE user property `polylog.from` or a `$replay/<from>/<filter>` filter.
-// The start is `earliest`, `latest`, an offset, a timestamp (epoch seconds or milliseconds, or ISO 8601) or a duration before now.
+// The start is `earliest`, `latest`, an offset, a time or a duration before now.
 import { mapConcurrently } from '../../storage/base/concurrently.ts';
-import { isRecentTime, parseTimeSpec } from '../../storage/base/time-spec.ts';
+import { parseTimeSpec } from '../../storage/base/time-spec.ts';
+import { type InvalidTime, UTC } from '../../storage/base/time-text.ts';
+import { systemTimeZone } from '../../storage/base/time-zone.ts';
 import type { Scope } from '../mapping/scopes.ts';
 import type { Hub, Partition } from '../port/index.ts';
+import { hasOffset, unixTimeInsteadOfOffset } from '../records/offset-or-time.ts';
 
 export const FROM_PROPERTY = 'polylog.from';
 const FILTER_PREFIX = '$replay/';
 
-/** Numbers from this value (2001-09-09 in epoch milliseconds) are timestamps; smaller ones are offsets. */
+/** Numbers from this value (2001-09-09 in epoch milliseconds) are timestamps of any age, unless a log has them as offsets. */
 const TIMESTAMP_MIN_MS = 1_000_000_000_000;
 const CONCURRENT_LOOKUPS_MAX = 16;
 
 export type ReplayStart =
   | { readonly offset: number | 'latest'; readonly timeMs?: undefined }
-  | { readonly timeMs: number; readonly offset?: undefined; readonly isLocal?: true };
+  | { readonly timeMs: number; readonly offset?: undefined };
 
-/** Returns undefined if the text is not a valid start. */
-export function parseReplayStart(text: string, nowMs: number): ReplayStart | undefined {
-  if (/^\d{1,15}$/.test(text)) {
-    const number = Number(text);
-    return number < TIMESTAMP_MIN_MS ? { offset: number } : { timeMs: number };
-  }
-  const time = parseTimeSpec(text, nowMs);
-  if ('message' in time) return undefined;
-  if (time.kind !== 'time') return { offset: time.kind === 'earliest' ? 0 : 'latest' };
-  return time.isLocal ? { timeMs: time.timestampMs, isLocal: true } : { timeMs: time.timestampMs };
+export function parseReplayStart(text: string, nowMs: number): ReplayStart | InvalidTime {
+  if (/^\d{1,13}$/.test(text)) return { offset: Number(text) };
+  // On any other hub, the client may mean its own zone, the hub's or UTC.
+  const time = parseTimeSpec(text, nowMs, systemTimeZone().isUtc ? UTC : undefined);
+  if ('message' in time) return time;
+  return time.kind === 'time'
+    ? { timeMs: time.timestampMs }
+    : { offset: time.kind === 'earliest' ? 0 : 'latest' };
+}
+
+/** Why the start is invalid, for the reason string of a SUBACK. */
+export function invalidStartReason(from: string | undefined, nowMs: number): string | undefined {
+  const start = from === undefined ? undefined : parseReplayStart(from, nowMs);
+  if (start === undefined || !('message' in start)) return undefined;
+  return `Invalid replay start: ${start.message}${start.hint === undefined ? '' : `; ${start.hint}`}`;
 }
 
 /** Splits off the `$replay/<from>/` prefix, if any. */
@@ -45,10 +53,7 @@ export async function replayOffsets(
   requested: ReplayStart,
   scope: Scope,
 ): Promise<Map<Partition, number>> {
-  const start = asUnixSeconds(requested, scope, hub.clock.now()) ?? requested;
-  if (start.timeMs !== undefined && start.isLocal) {
-    hub.log.warn('mqtt-replay-zone-assumed', { readAs: new Date(start.timeMs).toISOString() });
-  }
+  const start = asUnixTime(requested, scope, hub.clock.now()) ?? requested;
   const offsets = new Map<Partition, number>();
   // The scope can widen during the lookups.
   for (let due = scope.partitions; due.length > 0; due = scope.partitions.filter((log) => !offsets.has(log)))
@@ -58,12 +63,12 @@ export async function replayOffsets(
   return offsets;
 }
 
-function asUnixSeconds({ offset }: ReplayStart, scope: Scope, nowMs: number): ReplayStart | undefined {
+function asUnixTime({ offset }: ReplayStart, { partitions }: Scope, nowMs: number): ReplayStart | undefined {
   if (typeof offset !== 'number') return undefined;
-  const timeMs = offset * 1000;
-  return isRecentTime(timeMs, nowMs) && scope.partitions.every(({ highWatermark }) => offset > highWatermark)
-    ? { timeMs }
-    : undefined;
+  if (offset >= TIMESTAMP_MIN_MS)
+    return partitions.some((partition) => hasOffset(partition, offset)) ? undefined : { timeMs: offset };
+  const timeMs = unixTimeInsteadOfOffset(offset, partitions, nowMs);
+  return timeMs === undefined ? undefined : { timeMs };
 }
 
 async function resolveStartOffset(partition: Partition, start: ReplayStart): Promise<number> {

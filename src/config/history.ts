@@ -2,6 +2,7 @@
 import * as z from 'zod';
 import { isTopicFilter } from '../../protocols/mapping/topic-filter.ts';
 import { parseField } from '../../protocols/records/field-path.ts';
+import { isTimeZoneName } from '../../storage/base/time-zone.ts';
 import { DAY_MS, duration, MIB, size } from './value-kinds.ts';
 
 const path = (description: string) =>
@@ -27,6 +28,12 @@ export const readingsSchema = z.strictObject({
   name: path("The field that names an item's sensor. Its value becomes the field of the series."),
   value: path('The field of an item that holds the reading. Unset: all its other fields.'),
   time: path("The field that holds an item's time. Unset: the time of the message."),
+  time_zone: z
+    .string()
+    .max(64)
+    .refine(isTimeZoneName, 'must be the name of a time zone, such as "Europe/Berlin"')
+    .optional()
+    .meta({ description: 'Zone of the times that name none, such as "America/Chicago". Unset: UTC.' }),
   lateness: duration(0, 3650 * DAY_MS)
     .prefault('7d')
     .meta({
@@ -46,7 +53,9 @@ export const historySchema = z
   })
   .prefault({});
 
-export interface ReadingsRule extends Readonly<Omit<z.output<typeof readingsSchema>, 'lateness'>> {
+export interface ReadingsRule
+  extends Readonly<Omit<z.output<typeof readingsSchema>, 'lateness' | 'time_zone'>> {
+  readonly timeZone?: string | undefined;
   readonly latenessMs: number;
 }
 
@@ -61,6 +70,10 @@ export function resolveHistory(
 ): HistoryConfig {
   return {
     cacheBytesMax: history.cache_size,
-    rules: readings.map(({ lateness, ...rule }) => ({ ...rule, latenessMs: lateness })),
+    rules: readings.map(({ lateness, time_zone, ...rule }) => ({
+      ...rule,
+      timeZone: time_zone,
+      latenessMs: lateness,
+    })),
   };
 }

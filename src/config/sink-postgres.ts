@@ -130,13 +130,3 @@ export function valuePathOf(from: string): readonly string[] | undefined {
   const source = parseColumnSource(from);
   return source?.part === 'value' ? source.path : undefined;
 }
-
-/** Offsets such as "+02:00" are excluded, because PostgreSQL reads their sign the other way round. */
-export function isTimeZone(name: string): boolean {
-  try {
-    new Intl.DateTimeFormat('en', { timeZone: name });
-    return /^[A-Za-z]/.test(name);
-  } catch {
-    return false;
-  }
-}

@@ -3,17 +3,12 @@
 import * as z from 'zod';
 import { isTopicFilter } from '../../protocols/mapping/topic-filter.ts';
 import type { SinkOptions, SinkTarget } from '../../protocols/port/index.ts';
+import { isTimeZoneName } from '../../storage/base/time-zone.ts';
 import { clientTlsKeys, clientTlsRules, resolveClientTls } from './client-tls.ts';
 import { illegalTopicName, isReservedTopicName } from './definitions/topic-names.ts';
 import { parseHeader } from './http-header.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
-import {
-  isTimeZone,
-  type PostgresUrl,
-  parseColumnSource,
-  parsePostgresUrl,
-  valuePathOf,
-} from './sink-postgres.ts';
+import { type PostgresUrl, parseColumnSource, parsePostgresUrl, valuePathOf } from './sink-postgres.ts';
 import { parseSinkUrl, type SinkUrl } from './sink-url.ts';
 import { duration, MIB, size } from './value-kinds.ts';
 
@@ -309,7 +304,7 @@ function* postgresRules(sink: ValidatedSink): Generator<RuleViolation> {
       `"${rows_from}" is not a path in the value`,
       'write "value" or "value.FIELD"',
     );
-  if (time_zone !== undefined && !isTimeZone(time_zone))
+  if (time_zone !== undefined && !isTimeZoneName(time_zone))
     yield violation('time_zone', `"${time_zone}" is not a time zone`, 'write a name such as "Europe/Berlin"');
   if (table === undefined) yield violation('table', 'is missing', 'name the table to write to');
   else if (!/^[^.]+(?:\.[^.]+)?$/.test(table))

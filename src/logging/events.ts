@@ -130,7 +130,6 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-queue-not-read': "A client's queued messages could not be read.",
     'mqtt-queue-refused': 'A client could not join a queue. `reason` says why.',
     'mqtt-replay-failed': 'The replay start position could not be found. Only new messages are delivered.',
-    'mqtt-replay-zone-assumed': "A replay start time had no zone and was read in the hub's time zone.",
     'mqtt-resumption-failed': 'The in-flight messages of a resumed session could not be resent.',
     'mqtt-retained-not-sent': 'Retained messages could not be read for a subscription.',
     'mqtt-retained-not-written': 'Retained messages could not be stored. The write will be retried.',

@@ -5,7 +5,7 @@ import { DEPTH_MAX, FIELD_LENGTH_MAX, FIELDS_MAX } from './fields.ts';
 export const OMISSIONS = {
   fields: `has more than ${FIELDS_MAX} numeric fields, more than ${DEPTH_MAX} levels or a field longer than ${FIELD_LENGTH_MAX} characters; select fields by name`,
   size: 'is too large to be read; the limit is 1 MiB, or 8 MiB when decoded',
-  late: "has a reading whose time is invalid or too old; check the device's clock, and `time` and `lateness` under [[readings]]",
+  late: "has a reading whose time is invalid or too old; check the device's clock, and `time`, `time_zone` and `lateness` under [[readings]]",
   name: 'has a reading without a name; check `name` under [[readings]]',
   birth:
     'has Sparkplug metrics whose birth message is missing or not yet indexed; retry, or request a rebirth',

@@ -1,5 +1,5 @@
 // The definition of a series query, and the arithmetic of its buckets.
-import { timeZoneOf } from './time-zone.ts';
+import { timeZoneOf } from '../../storage/base/time-zone.ts';
 
 /** Divides time into buckets. One starts at `phaseMs` plus each multiple of `stepMs`. */
 export interface Grid {

@@ -1,6 +1,7 @@
 // Splits a message into named and timed samples, by a `[[readings]]` rule or as Sparkplug B.
 import { parseField } from '../../protocols/records/field-path.ts';
-import { decimalNumber } from '../../protocols/records/reading-number.ts';
+import { type LocalZone, parseTime, UTC } from '../../storage/base/time-text.ts';
+import { timeZoneOf } from '../../storage/base/time-zone.ts';
 import type { ReadingsRule } from '../config/history.ts';
 import { memberOf } from '../features/schemas/formats/decoded-output.ts';
 import type { Omission } from './omissions.ts';
@@ -15,7 +16,6 @@ export const SPARKPLUG_RULE: ReadingsRule = {
 };
 /** From this value on, an integer of an unknown type may be negative. */
 const AMBIGUOUS_INTEGER_MIN = 128;
-const ISO_TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(Z|[+-]\d\d:?\d\d)?$/;
 
 type Path = readonly string[];
 
@@ -34,10 +34,12 @@ export class SampleRule {
   readonly #name: Path | undefined;
   readonly #value: Path | undefined;
   readonly #time: Path | undefined;
+  readonly #zone: LocalZone;
 
-  constructor({ match, latenessMs, each, name, value, time }: ReadingsRule) {
+  constructor({ match, latenessMs, each, name, value, time, timeZone }: ReadingsRule) {
     this.match = match;
     this.latenessMs = latenessMs;
+    this.#zone = timeZone === undefined ? UTC : timeZoneOf(timeZone);
     [this.#each, this.#name, this.#value, this.#time] = [each, name, value, time].map((field) =>
       field === undefined ? undefined : parseField(field),
     );
@@ -47,7 +49,8 @@ export class SampleRule {
   split(payload: unknown, messageMs: number): Sample[] {
     const timeOf = (item: unknown) => {
       const time = valueAt(item, this.#time) ?? valueAt(payload, this.#time) ?? undefined;
-      return placeInTime(time === undefined ? messageMs : parseTime(time), messageMs, this.latenessMs);
+      const timeMs = time === undefined ? messageMs : readingTimeMs(time, this.#zone, messageMs);
+      return placeInTime(timeMs, messageMs, this.latenessMs);
     };
     const list = this.#each === undefined ? [payload] : (valueAt(payload, this.#each) ?? []);
     const samples: Sample[] = [];
@@ -116,15 +119,11 @@ function placeInTime(
   return timeMs >= messageMs - latenessMs ? { timeMs } : { timeMs: messageMs, omission: 'late' };
 }
 
-/** Parses ISO 8601, or Unix time in the unit from seconds to nanoseconds that its size suggests. NaN if invalid. */
-function parseTime(time: unknown): number {
-  const number = typeof time === 'string' ? decimalNumber(time) : time;
-  if (typeof number === 'number')
-    return Math.round(
-      number < 1e11 ? number * 1000 : number < 1e14 ? number : number / (number < 1e17 ? 1e3 : 1e6),
-    );
-  const [, date, clock, zone = 'Z'] = (typeof time === 'string' && ISO_TIME.exec(time)) || [];
-  return date === undefined ? Number.NaN : Date.parse(`${date}T${clock}${zone}`);
+/** NaN if the time is invalid. */
+function readingTimeMs(time: unknown, zone: LocalZone, messageMs: number): number {
+  if (typeof time !== 'string' && typeof time !== 'number') return Number.NaN;
+  const timeMs = parseTime(typeof time === 'string' ? time.trim() : time, zone, messageMs);
+  return typeof timeMs === 'number' ? Math.floor(timeMs) : Number.NaN;
 }
 
 function valueAt(value: unknown, path: Path | undefined): unknown {

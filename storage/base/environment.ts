@@ -55,6 +55,8 @@ export interface ClockGuard {
   ageMs(stampMs: number): number;
   /** Like `corrected`, but moves only the stamps of a clock that is known to have been wrong. */
   messageTime(stampMs: number): number;
+  /** The time that has passed since a stamp, however wrong the clock is. Undefined if that cannot be known. */
+  elapsedMs(stampMs: number): number | undefined;
   /** A lower bound on the stamps whose `messageTime` is `timeMs` or later. */
   firstMessageStampAt(timeMs: number): number;
   /** Translates a file's or a client's time, which may have been read from a system clock that was behind. */

@@ -1,5 +1,6 @@
 // Parses the durations and times that users write in the configuration, in URLs, in MQTT subscriptions and on the
 // command line.
+import { type InvalidTime, type LocalZone, parseTime, TIME_LENGTH_MAX } from './time-text.ts';
 
 /** Largest first. The first name of each unit is the canonical one. */
 const UNITS = [
@@ -13,29 +14,14 @@ const UNITS = [
 
 /** As milliseconds this is 1973, so a smaller number is almost certainly in seconds. */
 export const EPOCH_MS_MIN = 100_000_000_000;
-/** The last millisecond that a Date can represent (ECMA-262 §21.4.1.1). */
-const EPOCH_MS_MAX = 8.64e15;
-
-/** RFC 3339 §5.6 with optional time, seconds and zone. An unescaped `+` in a URL arrives as a space. */
-const DATE_TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?::(\d\d)(?:\.(\d+))?)?(Z|[ +-]\d\d:?\d\d)?)?$/i;
 
 export interface Instant {
   readonly kind: 'time';
-  /** Rounded down to a millisecond. A time before 1970 gives 0. */
+  /** Rounded up to a millisecond, because lookups mean "at or after". A time before 1970 gives 0. */
   readonly timestampMs: number;
-  /** The text had non-zero digits beyond milliseconds. */
-  readonly isRoundedDown?: boolean;
-  /** The text had a time of day without a zone, and was read in the zone of this process. */
-  readonly isLocal?: boolean;
 }
 
 export type TimeSpec = { readonly kind: 'earliest' | 'latest' } | Instant;
-
-export interface InvalidTime {
-  readonly message: string;
-  /** A specific correction. Without one, the caller lists the forms it accepts. */
-  readonly hint?: string;
-}
 
 /** Parses `250ms`, `1h30m` or `7 days` to milliseconds. Returns undefined for anything else. */
 export function parseDuration(text: string): number | undefined {
@@ -50,21 +36,21 @@ export function formatDuration(valueMs: number): string {
 }
 
 /**
- * Parses `earliest` or `start`, `latest` or `end`, or a time with an optional `@` prefix: `now`, `-30min`, a date (midnight
- * UTC), a date and time, or milliseconds since the epoch. A caller that reads bare integers as offsets checks those first.
+ * Parses `earliest` or `start`, `latest` or `end`, or a time with an optional `@` prefix: `now`, `-30min`, or any form of
+ * {@link parseTime}, which explains `zone`. A caller that reads bare integers as offsets checks those first.
  */
-export function parseTimeSpec(text: string, nowMs: number): TimeSpec | InvalidTime {
+export function parseTimeSpec(text: string, nowMs: number, zone?: LocalZone): TimeSpec | InvalidTime {
   if (/^(?:earliest|start)$/i.test(text)) return { kind: 'earliest' };
   if (/^(?:latest|end)$/i.test(text)) return { kind: 'latest' };
   const time = text.replace(/^@/, '');
   if (/^now$/i.test(time)) return instant(nowMs);
-  if (/^\d+$/.test(time)) return parseEpochMs(time);
-  return time.startsWith('-') ? parseRelativeTime(time, nowMs) : parseDateTime(time);
-}
-
-/** Whether the time is in the last ten years, which tells a Unix time from an offset that no log has reached. */
-export function isRecentTime(timeMs: number, nowMs: number): boolean {
-  return timeMs <= nowMs && timeMs >= nowMs - 3653 * 86_400_000;
+  if (time.length <= TIME_LENGTH_MAX && time.startsWith('-')) return parseRelativeTime(time, nowMs);
+  // Programs write any time from 1973 to the year 9999 in milliseconds. Other lengths are the same to `parseTime`.
+  if (/^(?:[1-9]\d{11}|\d{15})$/.test(time)) return instant(Number(time));
+  if (/^\d{11}$/.test(time))
+    return { message: `"${time}" is too large for Unix seconds, and too small for milliseconds` };
+  const timeMs = parseTime(time, zone);
+  return typeof timeMs === 'number' ? instant(Math.ceil(timeMs)) : timeMs;
 }
 
 function sumDurationPartsMs(text: string): number | undefined {
@@ -79,44 +65,10 @@ function sumDurationPartsMs(text: string): number | undefined {
   return Math.round(totalMs);
 }
 
-function parseEpochMs(text: string): Instant | InvalidTime {
-  const value = Number(text);
-  if (value > EPOCH_MS_MAX) return { message: `${text} is too large for milliseconds since the epoch` };
-  if (value >= EPOCH_MS_MIN) return instant(value);
-  return {
-    message: `${text} is not milliseconds since the epoch`,
-    hint:
-      value === 0
-        ? 'for the first record write earliest'
-        : `if these are seconds, in milliseconds that is ${value * 1000}`,
-  };
-}
-
 function parseRelativeTime(text: string, nowMs: number): Instant | InvalidTime {
   const agoMs = sumDurationPartsMs(text.slice(1));
   if (agoMs !== undefined) return instant(nowMs - agoMs);
   return { message: `${text} is not a relative time`, hint: 'write a unit, such as -90s, -15m, -1h or -7d' };
-}
-
-/** Parses a date (midnight UTC) or a date and time. Rejects days that the calendar does not have. */
-export function parseDateTime(text: string): Instant | InvalidTime {
-  const match = DATE_TIME.exec(text);
-  if (match === null) return { message: `"${text}" is not a time` };
-  const [, date = '', timeOfDay, seconds = '00', fraction = '', zone] = match;
-  const isLocal = timeOfDay !== undefined && zone === undefined;
-  const offset = isLocal
-    ? ''
-    : (zone ?? 'Z')
-        .toUpperCase()
-        .replace(' ', '+')
-        .replace(/:?(\d\d)$/, ':$1');
-  const milliseconds = fraction.slice(0, 3).padEnd(3, '0');
-  const timestampMs = Date.parse(`${date}T${timeOfDay ?? '00:00'}:${seconds}.${milliseconds}${offset}`);
-  // Date.parse rolls 30 February over into March.
-  if (Number.isNaN(timestampMs) || !new Date(date).toISOString().startsWith(date)) {
-    return { message: `"${text}" is not a valid calendar date or time of day` };
-  }
-  return { ...instant(timestampMs), isLocal, isRoundedDown: /[1-9]/.test(fraction.slice(3)) };
 }
 
 function instant(timestampMs: number): Instant {

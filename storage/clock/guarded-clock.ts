@@ -63,6 +63,7 @@ export class GuardedClock implements Clock, ClockGuard {
   readonly #listeners = new Set<() => void>();
   readonly #messages: MessageTimeline;
   readonly #storedTimeMs: number;
+  readonly #startedAt: { readonly monotonicMs: number; readonly uptimeMs: number };
   #corrections: readonly Correction[];
   #provisionalFromMs: number | undefined;
   #lastBehind: ClockRecord['lastBehind'];
@@ -99,6 +100,7 @@ export class GuardedClock implements Clock, ClockGuard {
     this.#lastBehind = stored.lastBehind;
     this.#systemMs = system.now();
     this.#monotonicMs = system.monotonic();
+    this.#startedAt = { monotonicMs: this.#monotonicMs, uptimeMs: this.#uptimeMs };
     this.#onJump(stored.timeMs, this.#systemMs);
     this.#bootStepFromMs = stored.timeMs;
     this.check();
@@ -138,6 +140,22 @@ export class GuardedClock implements Clock, ClockGuard {
 
   messageTime(stampMs: number): number {
     return this.#messages.corrected(stampMs, this.now());
+  }
+
+  elapsedMs(stampMs: number): number | undefined {
+    const messageAgeMs = this.now() - this.#messages.corrected(stampMs, this.#timeMs);
+    const runMs = this.#monotonicMs - this.#startedAt.monotonicMs;
+    const correctedMs = applyCorrections(this.#corrections, stampMs, this.#timeMs);
+    if (stampMs < this.#runFromMs || this.#timeMs - correctedMs > runMs + 1) {
+      // A machine without a battery does not count the time for which it was off.
+      const isCounted =
+        this.#provisionalFromMs === undefined && messageAgeMs <= this.#startedAt.uptimeMs + runMs;
+      return isCounted ? messageAgeMs : undefined;
+    }
+    // A jump forward is time that has passed only if the machine slept.
+    const isStep =
+      correctedMs > stampMs && !(this.#uptimeMs - this.#startedAt.uptimeMs > runMs + TOLERANCE_MS);
+    return isStep ? this.#timeMs - correctedMs : messageAgeMs;
   }
 
   firstMessageStampAt(timeMs: number): number {

@@ -1,6 +1,7 @@
 // The timestamps of the records that cross a bridge with default settings.
 import { expect, it, onTestFinished } from 'vitest';
 import { SkippingClock } from '../helpers/clocks.ts';
+import { startCluster } from '../helpers/cluster.ts';
 import { startMockBroker } from '../helpers/mock-broker.ts';
 import { startPoorLink } from '../helpers/poor-link.ts';
 import { startReloadable } from '../src/lifecycle/reloadable-hub.ts';
@@ -32,6 +33,98 @@ it.each([
   link.isDown = false;
   await reaches(local, verb === 'sends' ? { sent: 2 } : { received: 2 });
   expect(await readingsOf(target, 'plant')).toEqual(await readingsOf(source, 'plant'));
+});
+
+/** Two hubs whose link is down. The gateway's clock is 14 hours slow. */
+async function slowGateway(verb = 'sends', settings = '') {
+  const [gatewayClock, centreClock] = [new SkippingClock(), new SkippingClock()];
+  gatewayClock.skewMs = -14 * HOUR_MS;
+  const [localClock, remoteClock] =
+    verb === 'sends' ? [gatewayClock, centreClock] : [centreClock, gatewayClock];
+  const remote = await startReloadable(LISTENER, { clock: remoteClock });
+  const link = await startPoorLink(remote.portOf('mqtt'));
+  onTestFinished(link.close);
+  const filters = verb === 'sends' ? OUT : 'in = ["plant/#"]';
+  const local = await startReloadable(LISTENER + bridgeTo(link.port, `${filters}\n${settings}`), {
+    clock: localClock,
+  });
+  await reaches(local, { state: 'connected' });
+  link.isDown = true;
+  link.cut();
+  await reaches(local, { state: 'disconnected' });
+  const [gateway, centre] = verb === 'sends' ? [local, remote] : [remote, local];
+  async function reconnectAfter(waitMs: number, count: number): Promise<number[]> {
+    for (const clock of [gatewayClock, centreClock]) clock.skip(waitMs);
+    link.isDown = false;
+    await reaches(local, verb === 'sends' ? { sent: count } : { received: count });
+    return (await readingsOf(centre, 'plant')).map(({ timestampMs }) => timestampMs);
+  }
+  return { gateway, centre, gatewayClock, device: await clientOf(gateway), reconnectAfter };
+}
+
+/** Within five seconds. */
+const near = (timeMs: number) => expect.closeTo(timeMs, -4);
+
+it.each(['sends', 'fetches'])(
+  "dates a reading that a bridge %s from a slow gateway by the centre's clock",
+  async (verb) => {
+    const { gateway, centre, gatewayClock, device, reconnectAfter } = await slowGateway(verb);
+    const subscriber = await clientOf(centre);
+    const takenAtMs = Date.now();
+    const ownMs = gatewayClock.now() - 1;
+    await device.publish('plant/meter', '1');
+    await device.publish('plant/meter', '2', {
+      properties: { userProperties: { 'polylog.timestamp': `${ownMs}` } },
+    });
+    const hourAgoMs = ownMs - HOUR_MS;
+    for (const time of [{}, { timestampMs: hourAgoMs }]) {
+      const response = await fetch(`${gateway.adminUrl}/api/v1/topics/plant/records`, {
+        method: 'POST',
+        headers: { 'content-type': 'application/json' },
+        body: JSON.stringify({ key: 'plant/meter', value: '3', ...time }),
+      });
+      expect(response.ok).toBe(true);
+    }
+    const times = await reconnectAfter(15_000, 4);
+    expect(times).toEqual([near(takenAtMs), ownMs, near(takenAtMs), hourAgoMs]);
+    expect({ ...(await subscriber.next()).properties.userProperties }).toEqual({
+      'polylog.via': expect.any(String),
+      'polylog.timestamp': `${times[0]}`,
+    });
+  },
+);
+
+it("dates the readings from before and after NTP has set the gateway's clock", async () => {
+  const { gatewayClock, device, reconnectAfter } = await slowGateway();
+  const takenAtMs = Date.now();
+  await device.publish('plant/meter', '1');
+  gatewayClock.skewMs = 0;
+  await device.publish('plant/meter', '2');
+  expect(await reconnectAfter(HOUR_MS, 2)).toEqual([near(takenAtMs), near(takenAtMs)]);
+});
+
+it("dates a slow gateway's reading by the clock of a cluster", async () => {
+  const clock = new SkippingClock();
+  clock.skewMs = -14 * HOUR_MS;
+  const centre = await startCluster({ toml: LISTENER });
+  onTestFinished(() => centre.stop());
+  const link = await startPoorLink(centre.node(2).mqttPort);
+  onTestFinished(link.close);
+  link.isDown = true;
+  const gateway = await startReloadable(LISTENER + bridgeTo(link.port, OUT), { clock });
+  await (await clientOf(gateway)).publish('plant/meter', '1');
+  clock.skip(HOUR_MS);
+  const reconnectedAtMs = centre.clock.now();
+  link.isDown = false;
+  await reaches(gateway, { sent: 1 });
+  const [{ timestampMs }] = await readingsOf(centre.node(1), 'plant');
+  expect(Math.abs(timestampMs + HOUR_MS - reconnectedAtMs)).toBeLessThan(60_000);
+});
+
+it("keeps the gateway's own times with store_and_forward", async () => {
+  const { gateway, device, reconnectAfter } = await slowGateway('sends', 'store_and_forward = true');
+  await device.publish('plant/meter', '1');
+  expect(await reconnectAfter(15_000, 1)).toEqual([(await readingsOf(gateway, 'plant'))[0]!.timestampMs]);
 });
 
 it('keeps the time of a reading that was held on one connection', async () => {

@@ -244,13 +244,13 @@ describe.each(['one node', 'a cluster'])('on %s', (mode) => {
       // The lag grows, so that a stall of this process cannot look like an upload.
       await slow.publish('fleet/slow', '1', clock.now() - 20 * MINUTE + (2 - round) * 25_000);
       await uploading.publish('fleet/uploading', '1', clock.now() - (9 - round) * HOUR);
-      await sendByHttp(Math.floor(clock.now() / 1000));
+      await sendByHttp(round * 30_000);
     }
     await expect
       .poll(problems, POLL)
       .toEqual([
         expect.stringContaining('client "slow" on "fleet/slow" stays 20 minutes behind'),
-        expect.stringContaining('on "fleet/http" is in seconds'),
+        expect.stringMatching(/on "fleet\/http" stays \d+ years behind/),
       ]);
     expect(await (await fetch(`${node.adminUrl}/metrics`)).text()).toContain('polylog_mqtt_wrong_clocks 2');
     await slow.publish('fleet/slow', '1', clock.now());

@@ -43,7 +43,7 @@ it("refuses a device's time that is invalid or outside of the topic's range", as
     'noon',
     '-1',
     '1.5',
-    '1e12',
+    '2026-07-01T10:00',
     '9'.repeat(99),
     Date.now() + DAY_MS,
     Date.now() - DAY_MS,
@@ -52,6 +52,25 @@ it("refuses a device's time that is invalid or outside of the topic's range", as
   await device.publish('plant/a', 'stored', at(Date.now()));
   expect(await readingsOf(hub, 'plant')).toMatchObject([{ value: 'stored' }]);
 });
+
+it('reads ten digits as Unix seconds', async () => {
+  const hub = await startReloadable(LISTENER);
+  const seconds = Math.floor(Date.now() / 1000) - 60;
+  await (await clientOf(hub)).publish('plant/a', '21', at(seconds));
+  expect(await readingsOf(hub, 'plant')).toEqual([{ value: '21', timestampMs: seconds * 1000 }]);
+});
+
+it.each(['', '[topics.config]\n"message.timestamp.after.max.ms" = "1h"'])(
+  'stores every reading of a board that counts milliseconds from its boot, with %j',
+  async (config) => {
+    const hub = await startReloadable(LISTENER + config);
+    const board = await clientOf(hub);
+    const uptimes = [0, 5000, 20_260_701, '0000086400', 999_999_999, 10_000_000_000];
+    for (const uptime of [...uptimes, 2 ** 32 - 1]) await board.publish('plant/a', '21', at(uptime));
+    const times = (await readingsOf(hub, 'plant')).map(({ timestampMs }) => timestampMs);
+    expect(times).toEqual([...uptimes.map(Number), expect.closeTo(Date.now(), -5)]);
+  },
+);
 
 it("uses the hub's time with LogAppendTime", async () => {
   const hub = await startReloadable(`${LISTENER}[topics.config]\n"message.timestamp.type" = "LogAppendTime"`);

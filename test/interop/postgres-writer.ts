@@ -3,6 +3,7 @@ import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import pg from 'pg';
+import type { SinkRecord } from '../../src/features/sinks/writer.ts';
 import { closedAddress } from '../helpers/ports.ts';
 import {
   neverAborted,
@@ -14,6 +15,13 @@ import {
   write,
   writeOnce,
 } from '../helpers/sink-writer.ts';
+import {
+  COMPACT_SPELLINGS,
+  LOCAL_SPELLINGS,
+  LOCAL_ZONE,
+  REFUSED_SPELLINGS,
+  ZONED_SPELLINGS,
+} from '../helpers/time-spellings.ts';
 import { until } from '../helpers/wait.ts';
 import type { InteropCase } from './case.ts';
 import { columnsOf, postgresCase } from './postgres-case.ts';
@@ -326,14 +334,24 @@ const numberSpellings = postgresCase('reads whole numbers and compact times', as
 });
 
 const ambiguousDates = postgresCase('rejects an ambiguous day and month', async (server, keys) => {
-  await server.query('CREATE TABLE readings (at timestamptz, day date, days date[])');
+  await server.query('CREATE TABLE readings (at timestamptz, day date, days date[], span daterange)');
   const store = async (column: string, value: unknown, url = server.url) => {
     await server.query('TRUNCATE readings');
     const columns = columnsOf({ [column]: 'value.t' });
     await writeOnce({ ...keys, url, columns }, [sinkRecord(0, JSON.stringify({ t: value }))]);
     return (await server.query('SELECT coalesce(at::date, day, days[1]) FROM readings'))[0]![0];
   };
-  const ambiguous = ['01.07.2026', '1.7.26', '12.11.2026 10:00', 'Wed 1. 7. 2026', '10:00:00 01.07.2026'];
+  const ambiguous = [
+    '01.07.2026',
+    '1.7.26',
+    '12.11.2026 10:00',
+    'Wed 1. 7. 2026',
+    '10:00:00 01.07.2026',
+    '01/07/2026',
+    '1/7/26 10:00',
+    '01-07-2026',
+    '01 07 2026',
+  ];
   for (const text of ambiguous) {
     const message = new RegExp(`^The date "${text}" has an ambiguous.*DateStyle`);
     await rejects(store('at', text), { code: 'rejected', message, summary: /^\D+$/ });
@@ -352,11 +370,88 @@ const ambiguousDates = postgresCase('rejects an ambiguous day and month', async 
   equal(await store('days', ['2026-07-01']), '2026-07-01');
   equal(await store('day', '7.07.2026'), '2026-07-07');
   equal(await store('day', '07/13/2026'), '2026-07-13');
-  equal(await store('day', '01/07/2026'), '2026-01-07');
+  await rejects(store('span', '[2026-01-01,01/07/2026]'), { message: /ambiguous/ });
+  equal(await store('day', '01/07/2026', `${server.url}?options=-c%20DateStyle%3DISO,MDY`), '2026-01-07');
+  equal(await store('day', '01/07/2026', `${server.url}?options=-c%20DateStyle%3DISO,DMY`), '2026-07-01');
+  equal(await store('day', '2026-07-01T23:00:00-05:00'), '2026-07-01');
+  equal(await store('day', 'Wed Jul 01 01:00:00 IST 2026'), '2026-07-01');
+  for (const number of [20260701, '20260701', 1782907200]) equal(await store('day', number), '2026-07-01');
   equal(await store('at', '01.07.2026', `${server.url}?options=-c%20DateStyle%3DISO,DMY`), '2026-07-01');
   equal(await store('at', '01.07.2026', `${server.url}?options=-c%20DateStyle%3DISO,MDY`), '2026-01-07');
   await server.query("ALTER ROLE CURRENT_USER SET DateStyle = 'ISO, MDY'");
-  equal(await store('at', '01.07.2026'), '2026-01-07');
+  for (const text of ['01.07.2026', '01/07/2026']) equal(await store('at', text), '2026-01-07');
+});
+
+const timeSpellings = postgresCase('reads a time as its writer meant it', async (server, keys) => {
+  await server.query('CREATE TABLE readings (n serial, at timestamptz, ats timestamptz[], clock timetz)');
+  const storeAll = async (settings: object, record: SinkRecord, select = 'at') => {
+    await server.query('TRUNCATE readings');
+    await writeOnce({ ...keys, ...settings }, [record]);
+    return (await server.query(`SELECT ${select}::text FROM readings ORDER BY n`)).flat();
+  };
+  const store = async (time: unknown, zone?: string, timestampMs = TIME_MS) => {
+    const settings = { columns: columnsOf({ at: 'value.t' }), ...(zone && { time_zone: zone }) };
+    return (await storeAll(settings, sinkRecord(0, JSON.stringify({ t: time }), { timestampMs })))[0];
+  };
+  const meant = '2026-07-01 10:00:00+00';
+  for (const text of ZONED_SPELLINGS) deepEqual([text, await store(text, 'America/Chicago')], [text, meant]);
+  for (const text of [...LOCAL_SPELLINGS, ...COMPACT_SPELLINGS])
+    deepEqual([text, await store(text, LOCAL_ZONE)], [text, meant]);
+  for (const text of REFUSED_SPELLINGS) await rejects(store(text), { code: 'rejected' }, text);
+
+  for (const [time, zone, stored] of [
+    [20260701, undefined, '2026-07-01 00:00:00+00'],
+    [202607011200, undefined, '2026-07-01 12:00:00+00'],
+    [0, undefined, '1970-01-01 00:00:00+00'],
+    [978307200, undefined, '2001-01-01 00:00:00+00'],
+    [978307200000, undefined, '2001-01-01 00:00:00+00'],
+    [2026070112, undefined, '2034-03-15 21:15:12+00'],
+    ['1985-03-01T00:00:00.000001Z', undefined, '1985-03-01 00:00:00.000001+00'],
+    ['9999-12-31T23:59:59.999999Z', undefined, '9999-12-31 23:59:59.999999+00'],
+    ['infinity', undefined, 'infinity'],
+    ['Wed Jul 01 15:30:00 IST 2026', 'Asia/Kolkata', meant],
+    ['Wed Jul 01 11:00:00 IST 2026', 'Europe/Dublin', meant],
+    ['Wed Jul 01 18:00:00 CST 2026', 'Asia/Shanghai', meant],
+    ['Wed Jul 01 04:00:00 CST 2026', 'America/Chicago', meant],
+    ['Wed Jul 01 05:00:00 CDT 2026', 'America/New_York', meant],
+    ['Wed Jul 01 06:00:00 EDT 2026', undefined, meant],
+    ['2026-07-01 05:00:00 CST6CDT', undefined, meant],
+  ] as const)
+    deepEqual([time, await store(time, zone)], [time, stored]);
+  for (const number of [260701100000, 201207011200, 86_400_000])
+    await rejects(store(number), {
+      code: 'rejected',
+      message: /neither a Unix time since 2001 nor a clear date/,
+    });
+  for (const zone of [undefined, 'Europe/Berlin'])
+    await rejects(store('Wed Jul 01 15:30:00 IST 2026', zone), {
+      message: /several meanings. Set time_zone/,
+      summary: /^\D+$/,
+    });
+  for (const hour of [6, 7]) {
+    const stored = await store('2026-11-01 01:30', 'America/Chicago', Date.UTC(2026, 10, 1, hour, 30, 2));
+    equal(stored, `2026-11-01 0${hour}:30:00+00`);
+  }
+
+  const local = '2026-07-01 15:30 IST';
+  const headers = [{ name: 't', value: Buffer.from(local) }];
+  const parts = { key: Buffer.from(`{"t":"${local}"}`), headers, mqttTopic: `plant/${local}` };
+  const inIndia = (sources: Record<string, string>) => ({
+    columns: columnsOf(sources),
+    time_zone: LOCAL_ZONE,
+  });
+  for (const at of ['value', 'key.t', 'header.t', 'level.2'])
+    deepEqual(await storeAll(inIndia({ at }), sinkRecord(0, local, parts)), [meant]);
+  deepEqual(await storeAll(inIndia({ clock: 'value' }), sinkRecord(0, '15:30 IST'), 'clock'), [
+    '15:30:00+05:30',
+  ]);
+  const list = sinkRecord(
+    0,
+    JSON.stringify({ list: [{ t: local, ts: [202607011530, null] }, {}, { t: 0 }] }),
+  );
+  const rows = { ...inIndia({ at: 'value.list.t', ats: 'value.list.ts' }), rows_from: 'value.list' };
+  deepEqual(await storeAll(rows, list), [meant, null, '1970-01-01 00:00:00+00']);
+  deepEqual(await storeAll(rows, list, 'ats'), [`{"${meant}",NULL}`, null, null]);
 });
 
 const undecoded = postgresCase('names decode for a value with a schema ID', async (server, keys) => {
@@ -681,6 +776,7 @@ export const postgresWriterCases: readonly InteropCase[] = [
   zoneSpellings,
   numberSpellings,
   ambiguousDates,
+  timeSpellings,
   undecoded,
   upserts,
   supersededRows,

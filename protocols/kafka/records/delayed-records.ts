@@ -1,7 +1,7 @@
 // Converts a batch that is produced to the delay topic. Each record is replaced by one record of the queue, so the log
 // detects an idempotent producer's retries as in any other topic.
 
-import { parseDateTime } from '../../../storage/base/time-spec.ts';
+import { parseTimeHeader } from '../../../storage/base/time-text.ts';
 import type {
   DelayAdmission,
   DelayedRecord,
@@ -20,9 +20,6 @@ import { resetRecordReader } from './record-mapping.ts';
 /** The records of a batch are decoded together, without yielding. */
 const BATCH_RECORDS_MAX = 50_000;
 const BATCH_HEADERS_MAX = 500_000;
-const ISO_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d{1,9})?)?(Z|[+-]\d\d:?\d\d)$/;
-/** Unix seconds from 2001 to 2286. As milliseconds they are in 1970, so the record would be delivered at once. */
-const UNIX_SECONDS = /^\d{10}$/;
 const CONTROL_HEADERS: ReadonlySet<string> = new Set(Object.values(DELAY_HEADER));
 const ERROR_CODES: Readonly<Record<DelayRefusal['refused'], RecordsErrorCode>> = {
   invalid: 'invalid-record',
@@ -100,11 +97,7 @@ function readTarget(
 
 /** Returns an error message if the time is invalid. */
 function readDueMs(due: string): number | string {
-  if (UNIX_SECONDS.test(due))
-    return `The header ${DELAY_HEADER.DUE} is ${due}, which looks like seconds; use Unix milliseconds.`;
-  if (/^\d{1,16}$/.test(due)) return Number(due);
-  if (!ISO_TIME.test(due))
-    return `The header ${DELAY_HEADER.DUE} must be text: Unix milliseconds, or an ISO 8601 time with a zone.`;
-  const time = parseDateTime(due);
-  return 'message' in time ? `The header ${DELAY_HEADER.DUE} is invalid: ${time.message}.` : time.timestampMs;
+  const dueMs = parseTimeHeader(due);
+  if (typeof dueMs === 'number') return Math.ceil(dueMs);
+  return `The header ${DELAY_HEADER.DUE} must be text: Unix time, or an ISO 8601 time with a zone. ${dueMs.message}.`;
 }

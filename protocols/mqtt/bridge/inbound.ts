@@ -16,7 +16,7 @@ import { PROPERTY_SCOPE } from '../wire/packets/properties.ts';
 import type { Crossing } from './crossing.ts';
 import type { Exchanges } from './exchanges.ts';
 import { joinProperties, type Message } from './message.ts';
-import { takeRecordTime, withTimestamp } from './record-time.ts';
+import { takeRecordTime, withKeptTime } from './record-time.ts';
 import type { RemoteConnection } from './remote-connection.ts';
 
 interface InboundOptions {
@@ -112,8 +112,8 @@ export class Inbound {
     const translated = crossing.translate(packet);
     if (translated === undefined) return undefined;
     const timed = takeRecordTime(translated);
-    const keepsTime = timed.recordTimeMs !== undefined && (await this.#options.isHub);
-    const dated = keepsTime ? withTimestamp(timed, timed.recordTimeMs) : translated;
+    const keepsTime = timed.recordTime !== undefined && (await this.#options.isHub);
+    const dated = keepsTime ? withKeptTime(timed, timed.recordTime) : timed;
     const message = toDirectMessage(dated, exchanges?.begin(packet.packetId));
     const { userPropertyCount, userPropertyBytes } = message.properties;
     if (

@@ -26,6 +26,7 @@ import type { Crossing } from './crossing.ts';
 import { includeInFlight, moveCursors, skipDeleted } from './cursors.ts';
 import { Exchanges } from './exchanges.ts';
 import { decodePacket, PacketSplitter, type RawPacket } from './raw-packets.ts';
+import { unmeasuredTime } from './record-time.ts';
 
 export interface BridgeHost {
   readonly context: Context;
@@ -167,7 +168,8 @@ export class LocalSession {
   startDelivery({ client, receiveMaximum }: LocalLink, qosMax: QoS, addsRecordTimes: boolean): void {
     const session = this.#requireSession();
     this.#forwarder.qosMax = qosMax === 2 ? 2 : 1;
-    if (addsRecordTimes) session.perClient.recordTimeOf = (timestampMs) => timestampMs;
+    if (addsRecordTimes)
+      session.perClient.recordTimeOf = (message) => unmeasuredTime(this.#host.context.hub, message);
     session.openWindow(Math.min(receiveMaximum, this.#host.context.options.inflightMax));
     if (this.#retainedPendingFilters.length > 0)
       this.#subscribe(client, this.#retainedPendingFilters, RETAIN_HANDLING.SEND);

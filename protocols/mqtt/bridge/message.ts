@@ -1,5 +1,6 @@
 // The PUBLISH packets that cross a bridge. mqtt-packet holds user properties in an object, which loses their order, so
 // properties are kept here as a list of encoded values.
+
 import { malformed } from '../errors.ts';
 import { PACKET_TYPE } from '../wire/packets/framing.ts';
 import { PROPERTY, PROPERTY_RULES } from '../wire/packets/properties.ts';
@@ -11,6 +12,7 @@ import {
   writeVariableByteInteger,
 } from '../wire/packets/publish.ts';
 import { DUP } from '../wire/packets/publish-writer.ts';
+import type { KeptTime } from '../wire/records/arrival-time.ts';
 import type { RawPacket } from './raw-packets.ts';
 
 export interface Property {
@@ -28,8 +30,8 @@ export interface Message {
   readonly packetId: number;
   /** The DUP flag. */
   readonly isDuplicate?: boolean;
-  /** The timestamp of the message's record on the source hub; see record-time.ts. */
-  readonly recordTimeMs?: number | undefined;
+  /** The time of the message's record on the source hub; see record-time.ts. */
+  readonly recordTime?: KeptTime | undefined;
   readonly properties: readonly Property[];
 }
 
@@ -46,7 +48,7 @@ export function decodeMessage({ firstByte, body }: RawPacket, version: 4 | 5): M
     retain,
     packetId,
     isDuplicate: (firstByte & DUP) !== 0,
-    recordTimeMs: undefined,
+    recordTime: undefined,
     properties: splitProperties(body.subarray(bounds.propertiesStart, bounds.propertiesEnd)),
   };
 }

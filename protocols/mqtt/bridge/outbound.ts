@@ -6,14 +6,14 @@ import type { BridgeOptions, Hub, Timer } from '../../port/index.ts';
 import { describeReason, isFailure, REASON } from '../reason-codes.ts';
 import { PACKET_TYPE } from '../wire/packets/framing.ts';
 import type { QoS } from '../wire/packets/publish.ts';
-import { keptTimeMs } from '../wire/records/arrival-time.ts';
+import { keptTime } from '../wire/records/arrival-time.ts';
 import type { Crossing } from './crossing.ts';
 import type { Exchanges } from './exchanges.ts';
 import type { LocalLink } from './local-session.ts';
 import { decodeMessage, encodeHeader, type Message } from './message.ts';
 import type { Pacer } from './pacer.ts';
 import { isPortableTopic, toPortableProperties } from './portable-strings.ts';
-import { takeRecordTime, withTimestamp } from './record-time.ts';
+import { takeRecordTime, withKeptTime } from './record-time.ts';
 import { Releases } from './releases.ts';
 import { ALIAS_BYTES, RemoteAliases } from './remote-aliases.ts';
 import { PUBLISHES_IN_FLIGHT_MAX, type RemoteConnection } from './remote-connection.ts';
@@ -298,11 +298,11 @@ export class Outbound {
   /** A message can also wait in the send queue, so its age counts when it is sent. */
   #dated(message: Message): Message {
     const { hub, bridge } = this.#options;
-    const { recordTimeMs } = message;
-    if (recordTimeMs === undefined) return message;
-    const timeMs = bridge.storeAndForward ? recordTimeMs : keptTimeMs(hub.clock, recordTimeMs);
+    const { timeMs, waitedMs } = message.recordTime ?? {};
     if (timeMs === undefined) return message;
-    const dated = withTimestamp(message, timeMs);
+    const kept = bridge.storeAndForward ? { timeMs } : keptTime(hub.clock, timeMs, waitedMs === undefined);
+    if (kept === undefined) return message;
+    const dated = withKeptTime(message, kept);
     return this.#spareBytes(dated) >= 0 ? dated : message;
   }
 

@@ -1,7 +1,7 @@
 // Parses and resolves offset reset targets: `earliest`, `latest`, `offset:N`, `time:T` and `shift:N`.
 import type { Partition } from '../../../protocols/port/index.ts';
 import { offsetAfter, offsetBefore } from '../../../protocols/records/lag.ts';
-import type { InvalidTime } from '../../../storage/base/time-spec.ts';
+import type { InvalidTime } from '../../../storage/base/time-text.ts';
 import { AdminError } from '../http/errors.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
 
@@ -14,7 +14,7 @@ export type ResetTarget =
 export const RESET_BODY_BYTES_MAX = 4 * 1024 * 1024;
 
 export const RESET_FORMS =
-  'earliest, latest, offset:N, time:T (2026-09-01T00:00:00Z, now, -1h or milliseconds), shift:N (negative to rewind)';
+  'earliest, latest, offset:N, time:T (2026-09-01T00:00:00Z, now, -1h or Unix time), shift:N (negative to rewind)';
 
 const RESET_HINT = `one of ${RESET_FORMS}`;
 

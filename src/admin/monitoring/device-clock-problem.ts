@@ -2,11 +2,6 @@
 import type { DeviceTime } from '../../../protocols/port/mqtt-admin.ts';
 
 const DAY_MS = 86_400_000;
-const WRONG_UNITS = [
-  ['seconds', 1000],
-  ['microseconds', 1e-3],
-  ['nanoseconds', 1e-6],
-] as const;
 const SPANS = [
   ['years', 365.25 * DAY_MS],
   ['days', DAY_MS],
@@ -17,8 +12,6 @@ export function deviceClockProblem(time: DeviceTime, showsTopic: boolean): strin
   const { clientId, mqttTopic, timestampMs, arrivalMs } = time;
   const topic = showsTopic ? ` on ${JSON.stringify(mqttTopic)}` : '';
   const subject = `the polylog.timestamp of client ${JSON.stringify(clientId)}${topic}`;
-  const unit = WRONG_UNITS.find(([, unitMs]) => Math.abs(timestampMs * unitMs - arrivalMs) < DAY_MS);
-  if (unit !== undefined) return `${subject} is in ${unit[0]}; send milliseconds since 1970`;
   const differenceMs = Math.abs(timestampMs - arrivalMs);
   const [name, spanMs] = SPANS.find(([, ms]) => differenceMs >= 1.9 * ms) ?? ['minutes', 60_000];
   const difference = `${Math.round(differenceMs / spanMs)} ${name}`;

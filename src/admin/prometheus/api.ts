@@ -1,5 +1,5 @@
 // The operations of Prometheus's HTTP API that Grafana uses.
-import { parseDateTime } from '../../../storage/base/time-spec.ts';
+import { parseTime } from '../../../storage/base/time-text.ts';
 import type { Series } from '../../series/result.ts';
 import { AdminError } from '../http/errors.ts';
 import type { SeriesRequest } from '../series/request.ts';
@@ -163,10 +163,10 @@ export class PrometheusCall {
     const text = this.#required(name);
     if (/^-?\d+(?:\.\d+)?(?:e[+-]?\d+)?$/i.test(text))
       return Math.min(TIME_MS_MAX, Math.max(0, Math.round(Number(text) * 1000)));
-    const time = parseDateTime(text);
-    if ('message' in time || time.isLocal)
-      throw badData(`${name} must be seconds since the epoch or an RFC 3339 time`);
-    return time.timestampMs;
+    const timeMs = parseTime(text);
+    if (typeof timeMs !== 'number')
+      throw badData(`${name} must be seconds since the epoch or an RFC 3339 time: ${timeMs.message}`);
+    return Math.max(0, Math.floor(timeMs));
   }
 
   #required(name: string): string {

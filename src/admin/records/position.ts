@@ -2,7 +2,8 @@
 
 import type { Partition, Visibility } from '../../../protocols/port/index.ts';
 import { offsetBefore } from '../../../protocols/records/lag.ts';
-import { type InvalidTime, isRecentTime } from '../../../storage/base/time-spec.ts';
+import { unixTimeInsteadOfOffset } from '../../../protocols/records/offset-or-time.ts';
+import type { InvalidTime } from '../../../storage/base/time-text.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
 
 export type ReadPosition =
@@ -14,9 +15,12 @@ export const POSITION_FORMS =
   'start, end, 100 (an offset), -10 (relative to the end), @-1h, @2026-09-01T00:00:00Z, @1764000000000';
 
 const POSITION_HINT = `one of ${POSITION_FORMS}`;
+/** A reader that pages through a very long log asks for offsets just beyond its ends. */
+const PAGING_MARGIN = 1_000_000;
 
 export function parseReadPosition(text: string, nowMs: number): ReadPosition | Required<InvalidTime> {
-  if (/^-?\d+$/.test(text)) return parseOffset(text);
+  // Nineteen digits are a time in nanoseconds.
+  if (/^-?\d+$/.test(text) && !/^\d{19}$/.test(text)) return parseOffset(text);
   const query = parseTimeQuery(text, nowMs);
   if ('message' in query) return { hint: POSITION_HINT, ...query };
   if (query.kind === 'earliest') return { kind: 'start' };
@@ -32,21 +36,15 @@ function parseOffset(text: string): ReadPosition | Required<InvalidTime> {
   return text.startsWith('-') ? { kind: 'before-end', count } : { kind: 'offset', count };
 }
 
-/**
- * Reads an offset as Unix seconds or milliseconds if it is a recent time, and over twice the end of every log.
- * A reader that pages through a very long log asks for offsets just beyond its end.
- */
+/** Reads an offset as Unix time if it is a recent time, and far from the offsets of every log. */
 export function withUnixTime(
   position: ReadPosition,
-  partitions: readonly Pick<Partition, 'highWatermark'>[],
+  partitions: readonly Partition[],
   nowMs: number,
 ): ReadPosition {
   if (position.kind !== 'offset') return position;
-  const { count } = position;
-  const timestampMs = [count, count * 1000].find((timeMs) => isRecentTime(timeMs, nowMs));
-  return timestampMs !== undefined && partitions.every(({ highWatermark }) => count > 2 * highWatermark)
-    ? { kind: 'time', timestampMs }
-    : position;
+  const timestampMs = unixTimeInsteadOfOffset(position.count, partitions, nowMs, PAGING_MARGIN);
+  return timestampMs === undefined ? position : { kind: 'time', timestampMs };
 }
 
 /** Resolves a position to an offset between the log start and `end`, which is the end offset for `upTo`. */

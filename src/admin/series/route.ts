@@ -2,10 +2,10 @@
 
 import * as z from 'zod';
 import { formatDuration, parseDuration } from '../../../storage/base/time-spec.ts';
+import { timeZoneOf } from '../../../storage/base/time-zone.ts';
 import { ALL_FIELDS, parseField, WHOLE_VALUE } from '../../series/fields.ts';
 import { epochGrid } from '../../series/query.ts';
 import { averageOf, type Bucket, type SeriesResult } from '../../series/result.ts';
-import { timeZoneOf } from '../../series/time-zone.ts';
 import { CSV_CONTENT_TYPE } from '../csv.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -127,13 +127,12 @@ function checkTimeZone(name: string | undefined): void {
 }
 
 function parseTime(query: SeriesQuery, field: 'from' | 'to', nowMs: number): number {
-  const time = parseTimeQuery(query[field], nowMs);
-  const forms = 'write now, earliest, -24h, 2026-09-01, 2026-09-01T00:00:00Z or milliseconds since the epoch';
+  const zone = query.timeZone === undefined ? undefined : timeZoneOf(query.timeZone);
+  const time = parseTimeQuery(query[field], nowMs, zone);
+  const forms = 'write now, earliest, -24h, 2026-09-01, 2026-09-01T00:00:00Z or Unix time';
   if ('message' in time) throw invalid(field, time.message, time.hint ?? forms);
   if (time.kind === 'max-timestamp') throw invalid(field, `"${time.query}" is not a time`, forms);
   if (time.kind === 'earliest') return 0;
-  if (time.kind === 'time' && query.timeZone !== undefined && /^@?\d{4}-\d\d-\d\d$/.test(query[field]))
-    return Math.max(0, timeZoneOf(query.timeZone).startOfDate(time.timestampMs));
   // The range excludes its end, but a reading of this millisecond may already be stored.
   const isNow = time.kind !== 'time' || /^@?now$/i.test(time.query);
   return isNow ? nowMs + Number(field === 'to') : time.timestampMs;

@@ -39,7 +39,7 @@ export const seriesQuery = z.strictObject({
   ),
   timeZone: z.string().max(64).optional().meta({
     description:
-      'The IANA time zone, such as `Europe/Berlin`, to which buckets and dates without a time are aligned. Default: UTC.',
+      'The IANA time zone, such as `Europe/Berlin`, of the buckets, and of `from` and `to` if they name none. Default: UTC.',
   }),
   previous: z.enum(['true', 'false']).optional().meta({
     description:

@@ -2,13 +2,13 @@
 
 import { Option } from 'commander';
 import { formatDuration } from '../../../storage/base/time-spec.ts';
+import { systemTimeZone, timeZoneOf } from '../../../storage/base/time-zone.ts';
 import { csvTime } from '../../admin/csv.ts';
 import { fieldsOfLabel } from '../../admin/prometheus/field-label.ts';
 import { seriesCsv } from '../../admin/series/csv.ts';
 import type { SeriesResponse } from '../../admin/series/schemas.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
 import { FIELD_LENGTH_MAX, NAMED_FIELDS_MAX } from '../../series/fields.ts';
-import { timeZoneOf } from '../../series/time-zone.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { collect } from '../arguments.ts';
 import { CommandError } from '../command-error.ts';
@@ -112,9 +112,7 @@ function quotedSpellings(field: string): string[] {
 /** Midnight in the named zone, or else in the caller's. The hub reports an invalid name. */
 function today(timeZone: string | undefined): string {
   try {
-    return String(
-      timeZone ? timeZoneOf(timeZone).bucketStart(DAY_MS, Date.now()) : new Date().setHours(0, 0, 0, 0),
-    );
+    return String((timeZone ? timeZoneOf(timeZone) : systemTimeZone()).bucketStart(DAY_MS, Date.now()));
   } catch {
     return 'now';
   }

@@ -181,7 +181,7 @@ Examples:
   polylog offsets telemetry --at 2026-09-01T00:00:00Z --partition 3,4
 
 Each --at value adds a column with the first offset at or after that time, or "end" if there is none. A bare number
-is milliseconds since the epoch.
+is Unix time.
 `;
 
 export function addOffsetsCommand(cli: CommandLine): void {
@@ -192,7 +192,7 @@ export function addOffsetsCommand(cli: CommandLine): void {
     OFFSET_EXAMPLES,
   )
     .argument('<topic>')
-    .option('--at <times>', 'comma-separated: earliest, latest, max-timestamp, -1h, RFC 3339 or epoch ms')
+    .option('--at <times>', 'comma-separated: earliest, latest, max-timestamp, -1h, RFC 3339 or Unix time')
     .option('-p, --partition <numbers>', 'comma-separated partitions (default: all)')
     .action(
       adminAction(

@@ -1,11 +1,11 @@
 // Defines `polylog backup`, `polylog backups` and `polylog restore`.
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { parseTimeSpec } from '../../../storage/base/time-spec.ts';
 import { SKIPPED_OFFSETS_MAX } from '../../backup/skipped-offsets.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { outputOption } from '../arguments.ts';
 import { addAdminCommand, addCommandGroup, adminAction, type CommandLine } from '../subcommands.ts';
+import { parseTimeArgument } from '../time-argument.ts';
 import type { RestoreFlags } from './restore.ts';
 import type { TargetFlags } from './target.ts';
 
@@ -29,17 +29,6 @@ Examples:
 S3 keys are read from POLYLOG_BACKUP_ACCESS_KEY_ID, POLYLOG_BACKUP_SECRET_ACCESS_KEY and POLYLOG_BACKUP_SESSION_TOKEN.
 `;
 const URL_HELP = 'file:///DIRECTORY or s3://BUCKET/PREFIX';
-
-function parseInstant(text: string): number {
-  const time = parseTimeSpec(text, Date.now());
-  if ('isLocal' in time && time.isLocal)
-    throw new InvalidArgumentError(
-      `It is ambiguous without a time zone. Write ${text}Z for UTC, or add an offset such as +02:00.`,
-    );
-  if ('timestampMs' in time) return time.timestampMs;
-  const reason = 'message' in time ? `${time.message}. ` : '';
-  throw new InvalidArgumentError(`${reason}Use an age such as -2h, or an ISO 8601 time.`);
-}
 
 function parseSkippedOffsets(text: string): number {
   if (/^\d+$/.test(text) && Number(text) <= SKIPPED_OFFSETS_MAX) return Number(text);
@@ -160,7 +149,9 @@ export function addBackupCommands(cli: CommandLine): void {
     .description('verify a backup and create a data directory from it')
     .argument('<file>', `archive, - for standard input, ${URL_HELP}`)
     .argument('[directory]', 'new or empty data directory')
-    .option('--at <time>', 'use the last restore point up to this time, such as -2h', parseInstant)
+    .option('--at <time>', 'use the last restore point up to this time, such as -2h', (text) =>
+      parseTimeArgument(text),
+    )
     .option('--verify-only', "check the backup's checksums and write nothing")
     .addOption(
       new Option('--trial', 'mark the directory, so that its hub runs no bridge, sink or backup').conflicts(

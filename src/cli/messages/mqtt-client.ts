@@ -173,10 +173,10 @@ function waitForDisconnect(client: MqttClient): Promise<CommandError> {
 
 function warnIfZoneIsMissing(from: string, io: CliIo): void {
   const time = parseTimeSpec(from, Date.now());
-  if (!('isLocal' in time && time.isLocal)) return;
-  io.err(
-    `warning: --from ${from} has no time zone, so the hub's is used. Add Z or an offset such as +02:00.\n`,
-  );
+  if ('cause' in time && time.cause === 'no-zone')
+    io.err(
+      `warning: --from ${from} has no time zone, so it can only mean UTC. Add Z or an offset such as +02:00.\n`,
+    );
 }
 
 function subscribe(

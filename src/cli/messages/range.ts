@@ -8,7 +8,7 @@ export interface Range {
 }
 
 /** A timestamp can contain colons: 2026-09-01T10:00:00+02:00. */
-const TIMESTAMP_PATTERN = String.raw`@?\d{4}-\d\d-\d\d[Tt ][\d:.]+(?:[Zz]|[ +-]\d\d:?\d\d)?`;
+const TIMESTAMP_PATTERN = String.raw`@?\d{4}-\d\d-\d\d[Tt ][\d:.]*\d(?: \d\d:?\d\d| *[A-Za-z]*(?:[+-]\d\d?(?::?\d\d)?)?)`;
 const RANGE_PATTERN = new RegExp(`^(${TIMESTAMP_PATTERN}|[^:]*)(?::(${TIMESTAMP_PATTERN}|[^:]*))?$`);
 
 /** Returns undefined for invalid syntax. */

@@ -2,7 +2,7 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { DeviceLoginView } from '../../../protocols/port/index.ts';
-import { parseDuration, parseTimeSpec } from '../../../storage/base/time-spec.ts';
+import { parseDuration } from '../../../storage/base/time-spec.ts';
 import type { DeviceErasure } from '../../admin/devices/erasure-routes.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { parsePositiveInteger } from '../arguments.ts';
@@ -16,6 +16,7 @@ import {
   printItems,
   queryString,
 } from '../subcommands.ts';
+import { parseTimeArgument } from '../time-argument.ts';
 import type { AddOptions } from './add-devices.ts';
 import type { AssignOptions } from './assign-devices.ts';
 import type { MarkOptions, RemoveOptions } from './change-devices.ts';
@@ -215,7 +216,7 @@ function addReadmitCommand(cli: CommandLine, devices: Command): void {
     .option('--force', 'also undo the removal of the named devices, or the revocation of their passwords')
     .addOption(
       new Option('--since <time>', 'undo every removal and revocation from this time on')
-        .argParser(parseSince)
+        .argParser((text) => parseTimeArgument(text))
         .conflicts(['from', 'column', 'force', 'first', 'back']),
     )
     .option('--old-until <time>', 'when the earlier passwords end again: a duration or a date', parseDeadline)
@@ -271,15 +272,8 @@ function parseDeadline(text: string): number {
   const nowMs = Date.now();
   const durationMs = parseDuration(text);
   if (durationMs) return nowMs + durationMs;
-  const time = parseTimeSpec(text, nowMs);
-  if ('timestampMs' in time && time.timestampMs > nowMs) return time.timestampMs;
-  throw new InvalidArgumentError(
-    'It must be now, a duration such as 30d, or a future date such as 2035-03-01.',
-  );
-}
-
-function parseSince(text: string): number {
-  const time = parseTimeSpec(text, Date.now());
-  if ('timestampMs' in time) return time.timestampMs;
-  throw new InvalidArgumentError('It must be a time such as -10m or 2035-03-01T14:30Z.');
+  const forms = 'now, a duration such as 30d, or a future date such as 2035-03-01';
+  const timeMs = parseTimeArgument(text, forms);
+  if (timeMs > nowMs) return timeMs;
+  throw new InvalidArgumentError(`It must be ${forms}.`);
 }

@@ -1,18 +1,20 @@
 // Reads the times that users type, including every time that `formatTime` prints.
 import { parseTimeSpec } from '../../../storage/base/time-spec.ts';
+import { DATE_MS_MAX, type LocalZone } from '../../../storage/base/time-text.ts';
 import { formatTime } from './numbers.ts';
 
-const DATE_MS_MAX = 8.64e15;
 const FORMS = 'Use a form such as -24h, 2026-09-01 14:30 or now.';
+/** Not every supported browser has Temporal. A Date reads text without a zone as local time. */
+const BROWSER_ZONE: LocalZone = {
+  get name() {
+    return new Intl.DateTimeFormat().resolvedOptions().timeZone;
+  },
+  instantOf: (localMs) => Date.parse(new Date(localMs).toISOString().slice(0, -1)),
+};
 
-/** Parses `now`, `-24h`, milliseconds since the epoch, or a date. A date without a zone is local. */
+/** Parses `now`, `-24h`, Unix time, or a date. A date without a zone is local. */
 export function parseTime(text: string, nowMs = Date.now()): number {
-  const normal = text
-    .trim()
-    .replace(/^(\d{4}-\d\d-\d\d)$/, '$1T00:00')
-    .replace(/\s*UTC$/i, 'Z')
-    .replace(/\s+(?=[+-]\d\d:?\d\d$)/, '');
-  const time = parseTimeSpec(normal, nowMs);
+  const time = parseTimeSpec(text.trim(), nowMs, BROWSER_ZONE);
   if ('timestampMs' in time) return time.timestampMs;
   throw new Error(`"${text}" is not a time. ${FORMS}`);
 }

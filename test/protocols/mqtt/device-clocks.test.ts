@@ -28,8 +28,6 @@ it.each([
   ['20 minutes behind', () => nowMs - 20 * MINUTE],
   ['2 hours ahead', () => nowMs + 2 * HOUR],
   ['56 years behind', () => 0],
-  ['is in seconds', () => nowMs / 1000],
-  ['is in microseconds', () => nowMs * 1000],
 ])('reports "%s" from the first minute until the time is right', (text, timeOf) => {
   repeat(60, 1000, () => send(timeOf()));
   expect(reported()).toEqual([]);

@@ -5,6 +5,7 @@ import { parseReplayStart, replayOffsets, splitReplayFilter } from '../../../pro
 import type { FakePartition } from '../../helpers/fake-mqtt-hub.ts';
 import type { Connected } from '../../helpers/mqtt-operations.ts';
 import { subscribeWith } from '../../helpers/mqtt-operations.ts';
+import { setSystemZone } from '../../helpers/system-zone.ts';
 import { turns } from '../../helpers/turns.ts';
 import type { Serving } from './front-end-fixture.ts';
 import { serve } from './front-end-fixture.ts';
@@ -16,7 +17,7 @@ describe('the replay start', () => {
     ['earliest', { offset: 0 }],
     ['0', { offset: 0 }],
     ['4711', { offset: 4711 }],
-    ['1699999999999', { timeMs: 1_699_999_999_999 }],
+    ['@1699999999999', { timeMs: 1_699_999_999_999 }],
     ['-1h', { timeMs: NOW_MS - 3_600_000 }],
     ['-90s', { timeMs: NOW_MS - 90_000 }],
     ['-15m', { timeMs: NOW_MS - 900_000 }],
@@ -29,11 +30,10 @@ describe('the replay start', () => {
     expect(parseReplayStart(text, NOW_MS)).toEqual(start);
   });
 
-  it.each(['', '-1', '-1y', '1h', '-', '1e3', '9999999999999999', '2023-99-99', 'x', '2023', '-1h '])(
-    '%j is invalid unless it is an offset',
+  it.each(['', '-1', '1h', '-', '1e3', '9'.repeat(30), '2023-99-99', 'x', '-1h '])(
+    '%j is invalid',
     (text) => {
-      const start = parseReplayStart(text, NOW_MS);
-      expect(start).toEqual(text === '2023' ? { offset: 2023 } : undefined);
+      expect(parseReplayStart(text, NOW_MS)).toHaveProperty('message');
     },
   );
 
@@ -96,14 +96,58 @@ describe('a replay subscription', () => {
   });
 
   it.each([
-    ['2023-11-01T10:00', ['mqtt-replay-zone-assumed']],
-    ['2023-11-01T10:00Z', []],
-    ['2023-11-01', []],
-  ])('from %s logs the warnings %j', async (from, warnings) => {
-    const { hub, client } = await history();
-    expect(await subscribe(await client(5), 'a/#', from)).toBe(1);
-    expect(hub.log.events('warn')).toEqual(warnings);
+    ['seconds among the skipped offsets as a time', NOW_MS / 1000, 2e9, 5],
+    ['seconds from a clock that is slightly fast as a time', NOW_MS / 1000 + 30, 2e9, 5],
+    [
+      'the offset of a stored record that looks like seconds as an offset',
+      NOW_MS / 1000,
+      NOW_MS / 1000,
+      NOW_MS / 1000,
+    ],
+    [
+      'the offset of a stored record that looks like milliseconds as an offset',
+      1e12 + 15,
+      1e12 + 10,
+      1e12 + 15,
+    ],
+    ['the last skipped offset as an offset', 2e9 - 1, 2e9, 2e9 - 1],
+  ])('after a restore reads %s', async (_title, number, endOffset, expected) => {
+    const partition = {
+      logStartOffset: 0,
+      highWatermark: endOffset + 20,
+      lostRanges: [{ offset: 10, endOffset }],
+      offsetForTime: async () => ({ offset: 5 }),
+    };
+    const hub = { clock: { now: () => NOW_MS } };
+    const start = parseReplayStart(String(number), NOW_MS);
+    expect((await replayOffsets(hub, start, { partitions: [partition] })).get(partition)).toBe(expected);
   });
+
+  it.each(['UTC', 'Etc/UTC', 'GMT'])('reads a time without a zone on a hub in %s', async (zone) => {
+    setSystemZone(zone);
+    const reader = await (await history()).client(5);
+    expect(await subscribe(reader, 'a/#', new Date(NOW_MS + 8 * 60_000).toISOString().slice(0, -1))).toBe(1);
+    expect(await values(reader, 2)).toBe('89');
+  });
+
+  it.each(['America/Los_Angeles', 'Europe/London'])(
+    'refuses a time without a zone on a hub in %s',
+    async (zone) => {
+      setSystemZone(zone);
+      const reader = await (await history()).client(5);
+      reader.send({
+        cmd: 'subscribe',
+        messageId: 1,
+        subscriptions: [{ topic: '$replay/2023-11-14T22:00/a/#', qos: 1 }],
+      });
+      expect(await reader.expect('suback')).toMatchObject({
+        granted: [0x83],
+        properties: { reasonString: expect.stringMatching(/without a time zone; write 2023-11-14T22:00Z/) },
+      });
+      expect(await subscribe(reader, 'a/#', '2023-11-14')).toBe(1);
+      expect(await values(reader, 10)).toBe('0123456789');
+    },
+  );
 
   it.each([
     ['earliest', '0123456789'],

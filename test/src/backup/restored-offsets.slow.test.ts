@@ -156,6 +156,29 @@ it('leaves the gap out of lags, queues and the newest records', async () => {
   );
 });
 
+it('tells Unix seconds from the offsets of records after a skip of two billion', async () => {
+  new MemoryTarget();
+  const original = await new BackedUpHub().start();
+  await original.append('a', ['first']);
+  await original.stop();
+  const restored = await restoreHub('--skip-offsets 2000000000');
+  const seconds = Math.floor(Date.now() / 1000) + 60;
+  await restored.append('a', [
+    { key: 'a/1', value: 'before', timestampMs: (seconds - 1) * 1000 },
+    { key: 'a/1', value: 'after', timestampMs: seconds * 1000 },
+  ]);
+  for (const [start, first] of [
+    [seconds, 'after'],
+    [2_000_000_001, 'before'],
+  ]) {
+    const reader = await connect(restored.hub.mqttPort);
+    await subscribe(reader, `$replay/${start}/a/1`);
+    expect(String((await reader.expect('publish')).payload)).toBe(first);
+    await leave(reader);
+    expect((await valuesFrom(restored, start))[0]).toBe(first);
+  }
+});
+
 it('reports no loss when retention deletes the gap', async () => {
   new MemoryTarget();
   const original = await new BackedUpHub().start();

@@ -259,6 +259,24 @@ it('applies a reloaded rule to stored messages', async () => {
   expect(summary(await query(range))).toEqual({ a: '-11520:1' });
 });
 
+it("reads a PLC's local times in the zone of its rule, also after a query has been cached", async () => {
+  const reading = (utcHour, v) => [Date.UTC(2025, 10, 2, utcHour, 30, 1), { t: '2025-11-02 01:30:00', v }];
+  // The clocks went back that night, so the PLC wrote this time twice.
+  const query = await store('plc/1', reading(6, 1), reading(7, 2), [
+    Date.UTC(2025, 10, 2, 9),
+    { t: '2025-11-02T08:15:00Z', v: 3 },
+  ]);
+  const times = async () =>
+    (await query({ from: '2025-11-02', to: '2025-11-03', step: '15m' })).series[0].points.map(
+      ({ timeMs, last }) => `${new Date(timeMs).toISOString().slice(11, 16)} ${last}`,
+    );
+  const plc = { match: 'plc/+', time: 't' };
+  await hub.reload(TOML + rule(plc));
+  expect(await times()).toEqual(['01:30 2', '08:15 3']);
+  await hub.reload(TOML + rule({ ...plc, time_zone: 'America/Chicago' }));
+  expect(await times()).toEqual(['06:30 1', '07:30 2', '08:15 3']);
+});
+
 it('aligns daily totals to a time zone across daylight saving', async () => {
   const readings = {
     '01T00:00-07': 24,

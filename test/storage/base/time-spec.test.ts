@@ -23,6 +23,9 @@ it.each([
   ['-1w', NOW_MS - 604_800_000],
   ['-999999999999d', 0],
   ['1969-12-31T23:59:59Z', 0],
+  ['0001-01-01T00:00:00Z', 0],
+  ['@202607011200', 202_607_011_200],
+  ['@253402300799000', Date.UTC(9999, 11, 31, 23, 59, 59)],
   [`@${NOW_MS}`, NOW_MS],
   ['2026-09-02', NOW_MS],
   ['2026-09-02T00:00Z', NOW_MS],
@@ -48,24 +51,13 @@ it.each([
   expect(parseReplayStart(text, NOW_MS)).toEqual({ offset });
 });
 
-it.each(['2026-02-30', '2026-02-29T00:00Z', '2026-04-31T10:00', '0001-13-01', '-1M', '01/02/2026'])(
+it.each(['2026-02-30', '2026-02-29T00:00Z', '2026-04-31T10:00Z', '0001-13-01', '-1M', '01/02/2026'])(
   'rejects %s everywhere',
   (text) => {
     for (const reading of adminReadings(text)) expect(reading).toHaveProperty('message');
-    expect(parseReplayStart(text, NOW_MS)).toBeUndefined();
+    expect(parseReplayStart(text, NOW_MS)).toHaveProperty('message');
   },
 );
-
-it('accepts a time of day without a zone only for an MQTT replay, as local time', () => {
-  const text = '2026-09-01T10:00';
-  for (const reading of adminReadings(text)) {
-    expect(reading).toHaveProperty('message', `"${text}" is ambiguous without a time zone`);
-  }
-  expect(parseReplayStart(text, NOW_MS)).toEqual({
-    timeMs: new Date(2026, 8, 1, 10).getTime(),
-    isLocal: true,
-  });
-});
 
 it('rejects a bare integer as a reset target', () => {
   expect(parseResetTarget(String(NOW_MS), NOW_MS)).toHaveProperty('message');

@@ -37,7 +37,7 @@ import { readConnect, UnsupportedVersion } from '../../wire/packets/connect.ts';
 import { hasValidFlags, PACKET_TYPE } from '../../wire/packets/framing.ts';
 import type { ConnackProperties } from '../../wire/packets/responses.ts';
 import { encodeConnack } from '../../wire/packets/responses.ts';
-import { keptTimeMs } from '../../wire/records/arrival-time.ts';
+import { hasOwnTime, keptTime } from '../../wire/records/arrival-time.ts';
 import { findCustomerClientId } from '../security/customer-client-ids.ts';
 import { type Identified, identify } from '../security/identify.ts';
 import { authorizeFlags, authorizePublish } from '../security/topic-access.ts';
@@ -499,7 +499,9 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
     log: hub.log,
     metering: hub,
     forwarder: isLocalBridge(principal) ? context.forwarders.get(clientId) : undefined,
-    recordTimeOf: packet.isHubBridge ? (timestampMs) => keptTimeMs(hub.clock, timestampMs) : undefined,
+    recordTimeOf: packet.isHubBridge
+      ? (message) => keptTime(hub.clock, message.timestampMs, hasOwnTime(hub, message))
+      : undefined,
     mappings: principal.inProcess === true ? undefined : context.mappings,
     output: client.output,
     allowance: client.buffers,

@@ -28,7 +28,7 @@ import { busyError, closeDelayMs, protocolError } from '../../errors.ts';
 import type { MqttOptions } from '../../options.ts';
 import { isFailure, REASON, REASON_BY_ERROR, SUBACK_FAILURE_3 } from '../../reason-codes.ts';
 import type { ReplayStart } from '../../replay.ts';
-import { parseReplayStart, replayOffsets, splitReplayFilter } from '../../replay.ts';
+import { invalidStartReason, parseReplayStart, replayOffsets, splitReplayFilter } from '../../replay.ts';
 import type { RetainedRequest, Session } from '../../sessions/live/session.ts';
 import { subscriptionBytesMax } from '../../sessions/subscriptions/subscription-tree.ts';
 import { PACKET_TYPE } from '../../wire/packets/framing.ts';
@@ -91,6 +91,7 @@ export const subscribeHandler: PacketHandler = {
     progress.reason ??= settleQueues(client, packet);
     if (packet.requests.some((request) => isLastMisplaced(client, request)))
       progress.reason ??= '$last/ cannot be combined with another prefix or a replay';
+    for (const { from } of packet.requests) progress.reason ??= invalidStartReason(from, client.receivedAtMs);
     preparationByClient.delete(client);
     refreshedClients.delete(client);
     if (changed.length > 0) session.durable?.recordSubscribed(filters);
@@ -173,7 +174,7 @@ function sendRetained(
 interface Progress {
   readonly packet: SubscribePacket;
   readonly codes: number[];
-  /** Why the first queue or `$last/` filter was refused. */
+  /** Why the first queue, `$last/` filter or replay was refused. */
   reason?: string | undefined;
 }
 const progressByClient = new WeakMap<ConnectedClient, Progress>();
@@ -305,7 +306,8 @@ function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undef
     const groupWrite = isGroup ? shared.prepare(filter, client.session) : undefined;
     if (groupWrite !== undefined) groupWrites.push(groupWrite.then((refused) => [filter, refused] as const));
     const start = from === undefined ? undefined : parseReplayStart(from, client.receivedAtMs);
-    if (from !== undefined && start !== undefined && starts.size < REPLAY_STARTS_MAX) starts.set(from, start);
+    if (from !== undefined && start !== undefined && !('message' in start) && starts.size < REPLAY_STARTS_MAX)
+      starts.set(from, start);
   }
   if (starts.size === 0 && groupWrites.length === 0 && queueJoins.size === 0) return undefined;
   const offsetLookups = [...starts].map(async ([from, start]) => {

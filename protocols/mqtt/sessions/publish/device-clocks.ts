@@ -1,7 +1,7 @@
 // Finds the senders whose `polylog.timestamp` keeps differing from the hub's time.
 //
 // Old timestamps alone prove nothing, because a device may be uploading its buffer. The timestamps of an upload gain on the
-// hub's time, or run backwards. Those of a slow clock, a stopped clock or a time in seconds do neither.
+// hub's time, or run backwards. Those of a slow clock, a stopped clock or a count from the boot do neither.
 import { FairShare } from '../../../../storage/base/fair-share.ts';
 import { LruList, type LruNode } from '../../../../storage/base/lru-list.ts';
 import type { Owner } from '../../../access/owners.ts';

@@ -1,4 +1,10 @@
 // The user property with which a publisher chooses its record's timestamp.
+import {
+  DATE_MS_MAX,
+  parseTimeHeader,
+  type RefusedTime,
+  TIME_LENGTH_MAX,
+} from '../../../../storage/base/time-text.ts';
 import { plausibleTimes } from '../../../../storage/base/wall-time.ts';
 import { ownerOf } from '../../../access/owners.ts';
 import { nameIs } from '../../../mapping/attribute-names.ts';
@@ -7,16 +13,19 @@ import type { Hub, Principal } from '../../../port/index.ts';
 import { type TimestampRules, timestampRules } from '../../../writes/topic-rules.ts';
 import type { MqttCounters } from '../../counters.ts';
 import { REASON } from '../../reason-codes.ts';
+import { WAITED_PROPERTY } from '../../wire/output/message-output.ts';
 import type { MessageProperties } from '../../wire/packets/message-properties.ts';
+import { BRIDGE_TOLERANCE_MS } from '../../wire/records/arrival-time.ts';
 import type { DeviceClocks } from './device-clocks.ts';
 import type { PublishRejection, Route } from './routes.ts';
 
-const IN_FUTURE = "is in the future; check the sender's clock, and that it sends milliseconds";
+const IN_FUTURE = "is in the future; check the sender's clock";
 
 export const TIMESTAMP_PROPERTY = 'polylog.timestamp';
 const TIMESTAMP_NAME = Buffer.from(TIMESTAMP_PROPERTY);
+const WAITED_NAME = Buffer.from(WAITED_PROPERTY);
 const VIA_NAME = Buffer.from(VIA_PROPERTY);
-const QUOTED_BYTES_MAX = 40;
+const QUOTED_LENGTH_MAX = 40;
 
 interface TimestampContext {
   readonly hub: Hub;
@@ -37,25 +46,31 @@ export function chosenTimestamp(
   receivedAtMs?: number,
 ): number | PublishRejection | undefined {
   const value = userProperty(properties, bytes, TIMESTAMP_NAME);
-  if (value === undefined || properties.isDeferred) return undefined;
+  const waited = userProperty(properties, bytes, WAITED_NAME);
+  if ((value ?? waited) === undefined || properties.isDeferred) return undefined;
   const rules = timestampRules(route.rules!, hub.clock);
   if (rules.logAppendTimeMs >= 0) return undefined;
   const { mqttTopic } = route;
   const { name: kafkaTopic, config } = route.rules!.topic;
-  const text = value.toString('utf8', 0, QUOTED_BYTES_MAX);
-  // Nineteen digits are a time in nanoseconds.
-  const timestampMs = /^\d{1,19}$/.test(text) ? Number(text) : Number.NaN;
   const arrivalMs = receivedAtMs ?? rules.nowMs;
-  // While the hub's own clock is in doubt, the device may be right.
+  // While the hub's own clock is in doubt, the sender may be right.
   const { earliestMs, latestMs } = plausibleTimes(hub.clock, arrivalMs);
+  const corrected =
+    waited !== undefined && earliestMs === latestMs ? correctByWait(value, waited, arrivalMs) : undefined;
+  const text = corrected ?? value?.toString('utf8', 0, TIME_LENGTH_MAX + 1);
+  if (text === undefined) return undefined;
+  const time = parseTimeHeader(text);
+  const timestampMs = typeof time === 'number' ? Math.floor(time) : Number.NaN;
   if (earliestMs === latestMs && !Number.isNaN(timestampMs)) {
     const owner = ownerOf(hub.access, principal);
     deviceClocks.observe({ owner, clientId, mqttTopic, kafkaTopic, timestampMs, arrivalMs });
   }
-  const isCapped = timestampMs > latestMs && !config.hasChosenFutureLimit;
-  const rule = brokenRule(text, rules);
+  const rule = typeof time === 'number' ? brokenRule(timestampMs, rules) : invalidRule(time);
+  // A board that counts milliseconds from its boot reaches ten digits after twelve days. It must not lose its readings then.
+  const mayBeUptime = rule !== undefined && /^\d{10}$/.test(text);
+  const isCapped = timestampMs > latestMs && (!config.hasChosenFutureLimit || mayBeUptime);
   if (rule === undefined) return isCapped ? undefined : timestampMs;
-  const message = `${TIMESTAMP_PROPERTY} ${JSON.stringify(text)} ${isCapped ? IN_FUTURE : rule}`;
+  const message = `${TIMESTAMP_PROPERTY} ${JSON.stringify(text.slice(0, QUOTED_LENGTH_MAX))} ${isCapped ? IN_FUTURE : rule}`;
   // A bridge cannot correct a stored record, so a refusal would block the bridge or lose the reading.
   if (!isCapped && userProperty(properties, bytes, VIA_NAME) === undefined)
     return { reasonCode: REASON.PAYLOAD_FORMAT_INVALID, message };
@@ -64,11 +79,29 @@ export function chosenTimestamp(
   return undefined;
 }
 
-function brokenRule(text: string, rules: TimestampRules): string | undefined {
-  if (!/^\d{1,15}$/.test(text)) return 'must be a whole number of milliseconds since 1970';
-  if (Number(text) > rules.latestTimestampMs)
+/**
+ * Dates a bridged message by this hub's clock, if the time from its source contradicts its wait there.
+ * Overwrites `value` with the result, which subscribers and the next bridge would otherwise take for the reading's own time.
+ */
+function correctByWait(value: Buffer | undefined, waited: Buffer, arrivalMs: number): string | undefined {
+  const timeMs = Math.round(arrivalMs - Number(waited.toString()));
+  if (!(timeMs > 0) || Math.abs(Number(value?.toString()) - timeMs) <= BRIDGE_TOLERANCE_MS) return undefined;
+  const text = String(timeMs);
+  if (value?.length === text.length) value.write(text);
+  return text;
+}
+
+function invalidRule({ cause }: RefusedTime): string {
+  return cause === 'no-zone'
+    ? 'has no time zone; add Z or an offset such as +02:00'
+    : 'must be Unix time, or an ISO 8601 time with a zone or offset';
+}
+
+function brokenRule(timestampMs: number, rules: TimestampRules): string | undefined {
+  if (timestampMs < 0) return 'is before 1970';
+  if (timestampMs > Math.min(rules.latestTimestampMs, DATE_MS_MAX))
     return "is further in the future than message.timestamp.after.max.ms allows; check the sender's clock";
-  if (Number(text) < rules.earliestTimestampMs)
+  if (timestampMs < rules.earliestTimestampMs)
     return "is further in the past than message.timestamp.before.max.ms allows; check the sender's clock";
   return undefined;
 }

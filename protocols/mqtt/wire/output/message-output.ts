@@ -5,6 +5,7 @@ import { CACHED_TOPIC_BYTES_MAX } from '../limits/client-caches.ts';
 import { NO_CLIENT_PROPERTIES, PerClientProperties } from '../packets/per-client-properties.ts';
 import type { QoS, Version } from '../packets/publish.ts';
 import { packetLength, publishFirstByte, writePublishHead } from '../packets/publish-writer.ts';
+import type { KeptTime } from '../records/arrival-time.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { Output } from './output.ts';
 import { TopicAliases } from './topic-aliases.ts';
@@ -14,6 +15,8 @@ const SKIPPED_PROPERTY = 'polylog.skipped';
 export const DELIVERY_COUNT_PROPERTY = 'polylog.delivery-count';
 /** Carries a record's timestamp to a bridge. The name is reserved, so no message has such a property of its own. */
 export const RECORD_TIME_PROPERTY = 'mqtt.timestamp';
+/** Carries {@link KeptTime.waitedMs}. A hub stores no property with a reserved name, even one that it does not know. */
+export const WAITED_PROPERTY = 'mqtt.waited';
 
 /** Reused across packets. */
 const SCRATCH = new PerClientProperties();
@@ -25,8 +28,8 @@ export class PerClientState {
   hasUnknownSkips = false;
   /** Set while a queue's record is sent. */
   deliveryCount = 0;
-  /** Set for a bridge. It returns the value of a message's {@link RECORD_TIME_PROPERTY}, if it gets one. */
-  recordTimeOf: ((timestampMs: number) => number | undefined) | undefined;
+  /** Set for a bridge. It returns the values of a message's {@link RECORD_TIME_PROPERTY} and {@link WAITED_PROPERTY}. */
+  recordTimeOf: ((message: MessageView) => KeptTime | undefined) | undefined;
   readonly #version: Version;
   readonly #aliases: TopicAliases | undefined;
 
@@ -47,10 +50,9 @@ export class PerClientState {
 
   /** The result is valid until the next call. Call {@link noteSent} if the packet is sent. */
   buildProperties(message: MessageView): PerClientProperties {
-    const recordTimeMs =
-      this.recordTimeOf && message.timestampMs > 0 ? this.recordTimeOf(message.timestampMs) : undefined;
+    const kept = this.recordTimeOf && message.timestampMs > 0 ? this.recordTimeOf(message) : undefined;
     const hasUserProperties =
-      recordTimeMs !== undefined || this.hasUnknownSkips || this.skippedOffsets + this.deliveryCount > 0;
+      kept !== undefined || this.hasUnknownSkips || this.skippedOffsets + this.deliveryCount > 0;
     if (this.#aliases === undefined && (!hasUserProperties || this.#version < 5)) return NO_CLIENT_PROPERTIES;
     SCRATCH.clear();
     if (this.#aliases !== undefined && mayHaveAlias(message)) {
@@ -61,7 +63,8 @@ export class PerClientState {
     if (this.hasUnknownSkips) SCRATCH.userProperty(SKIPPED_PROPERTY, 'unknown');
     else if (this.skippedOffsets > 0) SCRATCH.userProperty(SKIPPED_PROPERTY, String(this.skippedOffsets));
     if (this.deliveryCount > 0) SCRATCH.userProperty(DELIVERY_COUNT_PROPERTY, String(this.deliveryCount));
-    if (recordTimeMs !== undefined) SCRATCH.userProperty(RECORD_TIME_PROPERTY, String(recordTimeMs));
+    if (kept?.timeMs !== undefined) SCRATCH.userProperty(RECORD_TIME_PROPERTY, String(kept.timeMs));
+    if (kept?.waitedMs !== undefined) SCRATCH.userProperty(WAITED_PROPERTY, String(kept.waitedMs));
     return SCRATCH;
   }
 

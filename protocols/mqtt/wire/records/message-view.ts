@@ -33,6 +33,8 @@ export class MessageView implements PublishParts {
   timestampMs = -1;
   /** The start of the expiry interval. It differs from `timestampMs` if an MQTT publisher chose that. */
   receivedAtMs = -1;
+  /** That of the record, once {@link buildProperties} has run. */
+  arrivalStamp = 0;
   /** Time until the message expires; Infinity if it does not. */
   remainingMs = Number.POSITIVE_INFINITY;
   payload: Buffer = EMPTY;
@@ -297,6 +299,7 @@ export class MessageView implements PublishParts {
 
   /** Encodes the MQTT 5 properties once. The cursor must still be on the record passed to {@link read}. */
   buildProperties(cursor: RecordCursor, omittedName?: Buffer): void {
+    this.arrivalStamp = cursor.arrivalStamp;
     if (!this.#hasProperties || this.#propertiesBuilt) return;
     this.#propertiesBuilt = true;
     const block = this.#propertyBlock;

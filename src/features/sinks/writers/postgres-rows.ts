@@ -1,32 +1,28 @@
 // Derives a table's rows from records. Each part of a record that is needed is one array parameter, so the SQL depends
-// only on the configuration and the table. PostgreSQL itself extracts and converts JSON fields.
+// only on the configuration and the table. PostgreSQL itself extracts and converts JSON fields, except for times.
 import pg from 'pg';
 import type { ColumnSource, PostgresTarget } from '../../../../protocols/port/index.ts';
 import { SCHEMA_ATTRIBUTE } from '../../../../protocols/records/schema-attribute.ts';
+import { timeZoneOf } from '../../../../storage/base/time-zone.ts';
 import { RecordRejected, type SinkRecord, type SourcePartition } from '../writer.ts';
-import { checkedDate } from './postgres-dates.ts';
+import { prepareTime, type TimeKind, timeKindOf, timeSql, timeText } from './postgres-dates.ts';
 import {
   encodeArray,
   headersJson,
   isJsonb,
   isText,
+  type Jsonb,
   toJsonb,
   unescapeUnicode,
   type Value,
   type ValueType,
 } from './postgres-values.ts';
 
-/** The smallest Unix times that count as milliseconds, microseconds and nanoseconds. Each is in March 1973. */
-const EPOCH_MIN = { ms: '1e11', us: '1e14', ns: '1e17' };
-/** YYYYMMDDhhmmss, as meters and modems send it. As Unix milliseconds, it would be after the year 2600. */
-const COMPACT_TIME =
-  '^20[0-9]{2}(0[1-9]|1[0-2])(0[1-9]|[12][0-9]|3[01])([01][0-9]|2[0-3])([0-5][0-9]){2}([.][0-9]+)?$';
-
 const INTEGER_TYPE = /^(?:smallint|integer|bigint)$/;
 /** Many encoders write 21 as 21.0, which an integer type refuses as text. A cast from `numeric` would round 21.5. */
 const WHOLE_NUMBER = '^ *[+-]?[0-9]+[.]0+ *$';
 
-type Layout = Pick<PostgresTarget, 'columns' | 'upsert' | 'rowsFrom'>;
+type Layout = Pick<PostgresTarget, 'columns' | 'upsert' | 'rowsFrom' | 'timeZone'>;
 type ReadBytes = (record: SinkRecord) => Buffer | null;
 
 /** A part of every record, sent as one array. */
@@ -90,6 +86,8 @@ export class RowSource {
   readonly #inputs = new Map<string, Input>();
   /** With `rows_from`, the expression of the array. */
   readonly #array: string | undefined;
+  /** The last JSON that was read. The inputs of a record are read in turn, so they share it. */
+  #lastJson: { readonly source: Buffer; readonly json: Jsonb } | undefined;
 
   private constructor(layout: Layout) {
     this.#layout = layout;
@@ -99,7 +97,10 @@ export class RowSource {
     if (rowsFrom === undefined) return;
     const json = this.#input('jsonb value', {
       type: 'jsonb',
-      read: (record) => readArray(record, rowsFrom).json,
+      read: (record) => {
+        this.#elements(record, rowsFrom);
+        return this.#json(record, 'value', readValue(record))?.bytes ?? null;
+      },
     });
     // A tombstone has no elements, but needs a row to name the key that it deletes.
     this.#array = `coalesce(${json} #> ${pathSql(rowsFrom)}, '${upsert.length > 0 ? '[null]' : '[]'}')`;
@@ -141,13 +142,13 @@ export class RowSource {
     const records = `unnest(${arrays.join(', ')}) AS record (${inputs.map((_input, index) => `p${index}`).join(', ')})`;
     return this.#array === undefined
       ? records
-      : `${records}, jsonb_array_elements(${this.#array}) AS elements (element)`;
+      : `${records}, jsonb_array_elements(${this.#array}) WITH ORDINALITY AS elements (element, element_number)`;
   }
 
   /** False for an empty array, and for a tombstone that deletes a row or has no elements. */
   hasRows(record: SinkRecord): boolean {
     const { upsert, rowsFrom } = this.#layout;
-    if (rowsFrom !== undefined) return readArray(record, rowsFrom).length > 0;
+    if (rowsFrom !== undefined) return this.#elements(record, rowsFrom).length > 0;
     return upsert.length === 0 || record.value !== null;
   }
 
@@ -160,12 +161,13 @@ export class RowSource {
 
   /** @throws RecordRejected if a record lacks the form that a column needs */
   parameters(records: readonly SinkRecord[], source: SourcePartition): Buffer[] {
-    return [...this.#inputs.values()].map(({ type, read }) =>
-      encodeArray(
-        type,
-        records.map((record) => read(record, source)),
-      ),
-    );
+    const inputs = [...this.#inputs.values()];
+    const columns = inputs.map((): Value[] => []);
+    for (const record of records)
+      for (let index = 0; index < inputs.length; index++)
+        columns[index]!.push(inputs[index]!.read(record, source));
+    this.#lastJson = undefined;
+    return inputs.map(({ type }, index) => encodeArray(type, columns[index]!));
   }
 
   #fill(column: string, expression: string): void {
@@ -201,8 +203,12 @@ export class RowSource {
   #expression(source: ColumnSource, type: ColumnType): string {
     switch (source.part) {
       case 'level': {
-        const read = ({ mqttTopic }: SinkRecord): Value => mqttTopic?.split('/')[source.level - 1] ?? null;
-        return fromText(this.#input(`level ${source.level}`, { type: 'text', read }), type);
+        const read = ({ mqttTopic }: SinkRecord): string | null =>
+          mqttTopic?.split('/')[source.level - 1] ?? null;
+        return (
+          (type.isArray ? undefined : this.#times(type, read)) ??
+          fromText(this.#input(`level ${source.level}`, { type: 'text', read }), type)
+        );
       }
       case 'header': {
         const read = ({ headers, attributes }: SinkRecord): Buffer | null =>
@@ -212,13 +218,17 @@ export class RowSource {
       case 'key':
         return source.path.length === 0
           ? this.#fromBytes('key', ({ key }) => key, type)
-          : fromJson(this.#bytes('key', readKey, 'jsonb', 'decoded key'), source.path, type);
+          : this.#fromField('key', readKey, source.path, type, 'decoded key');
       case 'value': {
         const { path } = source;
         const { rowsFrom } = this.#layout;
-        if (rowsFrom?.every((step, index) => step === path[index]))
-          return fromJson('element', path.slice(rowsFrom.length), type);
-        if (path.length > 0) return fromJson(this.#bytes('value', readValue, 'jsonb'), path, type);
+        if (rowsFrom?.every((step, index) => step === path[index])) {
+          const field = path.slice(rowsFrom.length);
+          const read = (record: SinkRecord) =>
+            this.#elements(record, rowsFrom).map((element) => fieldOf(element, field));
+          return this.#times(type, read, true) ?? fromJson('element', field, type);
+        }
+        if (path.length > 0) return this.#fromField('value', readValue, path, type);
         return this.#fromBytes('value', type.name === 'bytea' ? ({ value }) => value : readValue, type);
       }
       default:
@@ -228,34 +238,128 @@ export class RowSource {
 
   #fromBytes(part: string, read: ReadBytes, type: ColumnType): string {
     if (type.name === 'bytea') return this.#bytes(part, read, 'bytea');
-    if (isJsonType(type) || type.isArray) return fromJson(this.#bytes(part, read, 'jsonb'), [], type);
-    return fromText(this.#bytes(part, read, 'text'), type);
+    if (isJsonType(type) || type.isArray) return this.#fromField(part, read, [], type);
+    const readText = (record: SinkRecord) => checkedText(record, part, read(record))?.toString();
+    return this.#times(type, readText) ?? fromText(this.#bytes(part, read, 'text'), type);
   }
 
-  #bytes(part: string, read: ReadBytes, type: keyof typeof FORMS, id = `${type} ${part}`): string {
-    return this.#input(id, { type, read: (record) => convert(record, part, read(record), type) });
+  #fromField(part: string, read: ReadBytes, path: readonly string[], type: ColumnType, id?: string): string {
+    const readField = (record: SinkRecord) => fieldOf(this.#json(record, part, read(record))?.parsed, path);
+    return this.#times(type, readField) ?? fromJson(this.#bytes(part, read, 'jsonb', id), path, type);
+  }
+
+  /**
+   * Undefined unless the column holds dates or times. They get inputs of their own, which are JSON if a record has several.
+   * @param isPerElement whether `read` returns a value for each element of `rows_from`
+   */
+  #times(type: ColumnType, read: (record: SinkRecord) => unknown, isPerElement = false): string | undefined {
+    const name = type.name.replace('[]', '');
+    const kind = timeKindOf(name);
+    if (kind === undefined) return undefined;
+    const id = `times ${this.columns.length}`;
+    const prepare = timePreparer(kind, this.#layout.timeZone);
+    if (!type.isArray && !isPerElement) {
+      // A parsed time is sent in binary, which is cheaper for both sides. The second input is read right after the first.
+      let prepared: number | string | null = null;
+      const readParsed = (record: SinkRecord): Value => {
+        prepared = prepare(record, read(record));
+        return typeof prepared === 'number' ? prepared : null;
+      };
+      const parsed = this.#input(`parsed ${id}`, { type: 'timestamptz', read: readParsed });
+      const text = this.#input(id, {
+        type: 'text',
+        read: () => (typeof prepared === 'number' ? null : prepared),
+      });
+      const converted = timeSql(text, kind, name);
+      return kind === 'timestamp' || kind === 'date'
+        ? `coalesce(${parsed}::${name}, ${converted})`
+        : converted;
+    }
+    const prepareAll = (record: SinkRecord, value: unknown, depth: number): unknown =>
+      depth > 0 && Array.isArray(value)
+        ? value.map((item) => prepareAll(record, item, depth - 1))
+        : timeText(prepare(record, value));
+    const depth = Number(type.isArray) + Number(isPerElement);
+    const json = this.#input(id, {
+      type: 'jsonb',
+      read: (record) => JSON.stringify(prepareAll(record, read(record), depth)),
+    });
+    const field = isPerElement ? `(${json} -> (element_number::integer - 1))` : json;
+    return type.isArray
+      ? arraySql(field, timeSql('item', kind, name), type)
+      : timeSql(`(${field} #>> '{}')`, kind, name);
+  }
+
+  #bytes(part: string, read: ReadBytes, type: 'bytea' | 'text' | 'jsonb', id = `${type} ${part}`): string {
+    const forms: Record<typeof type, ReadBytes> = {
+      bytea: read,
+      text: (record) => checkedText(record, part, read(record)),
+      jsonb: (record) => this.#json(record, part, read(record))?.bytes ?? null,
+    };
+    return this.#input(id, { type, read: forms[type] });
+  }
+
+  #json(record: SinkRecord, part: string, source: Buffer | null): Jsonb | undefined {
+    if (source === null) return undefined;
+    if (this.#lastJson?.source === source) return this.#lastJson.json;
+    const json = toJsonb(source);
+    if (json === undefined) throw wrongForm(record, part, source, 'jsonb');
+    this.#lastJson = { source, json };
+    return json;
+  }
+
+  /** A missing array rejects the record. Otherwise a misspelt path would silently store nothing. */
+  #elements(record: SinkRecord, path: readonly string[]): unknown[] {
+    const json = this.#json(record, 'value', readValue(record));
+    const found = json === undefined ? [] : fieldOf(json.parsed, path);
+    if (!Array.isArray(found)) throw rejection(record, 'value has no array at rows_from');
+    return found;
   }
 }
 
-const FORMS = {
-  bytea: { name: 'bytes', convert: (bytes: Buffer) => bytes },
-  text: { name: 'UTF-8 text without NUL', convert: (bytes: Buffer) => (isText(bytes) ? bytes : undefined) },
-  jsonb: { name: 'JSON that jsonb can hold', convert: toJsonb },
-};
+/** The result throws RecordRejected for a time that PostgreSQL would misread. */
+function timePreparer(
+  kind: TimeKind,
+  timeZone: string,
+): (record: SinkRecord, value: unknown) => number | string | null {
+  const zone = timeZoneOf(timeZone);
+  return ({ offset, timestampMs }, value) => {
+    if (value === undefined || value === null) return null;
+    const time = typeof value === 'number' || typeof value === 'string' ? value : JSON.stringify(value);
+    const prepared = prepareTime(time, kind, zone, timestampMs);
+    if (typeof prepared !== 'object') return prepared;
+    const [problem, fix] =
+      prepared.cause === 'abbreviation'
+        ? [
+            'a time has an ambiguous zone abbreviation; set time_zone',
+            'Set time_zone to a zone that uses it, or send an offset.',
+          ]
+        : [
+            'a number is neither a Unix time since 2001 nor a clear date',
+            'Send ISO 8601 text, or give the column a numeric type.',
+          ];
+    throw new RecordRejected(`The time ${prepared.message}. ${fix}`, offset, problem);
+  };
+}
 
-function convert(
+function checkedText(record: SinkRecord, part: string, bytes: Buffer | null): Buffer | null {
+  if (bytes === null || isText(bytes)) return bytes;
+  throw wrongForm(record, part, bytes, 'text');
+}
+
+const FORM_NAMES = { text: 'UTF-8 text without NUL', jsonb: 'JSON that jsonb can hold' };
+
+function wrongForm(
   record: SinkRecord,
   part: string,
-  bytes: Buffer | null,
-  type: keyof typeof FORMS,
-): Buffer | null {
-  const converted = bytes && FORMS[type].convert(bytes);
-  if (converted !== undefined) return converted;
+  bytes: Buffer,
+  type: keyof typeof FORM_NAMES,
+): RecordRejected {
   // A whole key is never decoded.
   const isDecodable = part === 'value' || (part === 'key' && type === 'jsonb');
-  if (isDecodable && record.decoded === undefined && hasSchemaId(record, part, bytes!))
-    throw rejection(record, `${part} has a schema ID and is not ${FORMS[type].name}; set decode = true`);
-  throw rejection(record, `${part} is not ${FORMS[type].name}`);
+  if (isDecodable && record.decoded === undefined && hasSchemaId(record, part, bytes))
+    return rejection(record, `${part} has a schema ID and is not ${FORM_NAMES[type]}; set decode = true`);
+  return rejection(record, `${part} is not ${FORM_NAMES[type]}`);
 }
 
 /** The ID is in a header, or in a prefix of Confluent's wire format: byte 0 and a positive i32, or byte 1 and a GUID. */
@@ -271,18 +375,16 @@ function rejection({ offset }: SinkRecord, problem: string): RecordRejected {
   return new RecordRejected(`The ${problem}.`, offset, `the ${problem}`);
 }
 
-/** A missing array rejects the record. Otherwise a misspelt path would silently store nothing. */
-function readArray(record: SinkRecord, path: readonly string[]): { json: Buffer | null; length: number } {
-  const json = convert(record, 'value', readValue(record), 'jsonb');
-  if (json === null) return { json, length: 0 };
-  let found: unknown = JSON.parse(json.toString());
-  for (const step of path)
-    found =
-      typeof found === 'object' && found !== null && Object.hasOwn(found, step)
-        ? Reflect.get(found, step)
-        : null;
-  if (!Array.isArray(found)) throw rejection(record, 'value has no array at rows_from');
-  return { json, length: found.length };
+/** Like PostgreSQL's `#>`, in which a negative index counts from the end of an array. */
+function fieldOf(json: unknown, path: readonly string[]): unknown {
+  let found = json;
+  for (const step of path) {
+    if (Array.isArray(found)) found = /^-?\d+$/.test(step) ? found.at(Number(step)) : undefined;
+    else if (typeof found === 'object' && found !== null && Object.hasOwn(found, step))
+      found = Reflect.get(found, step);
+    else return undefined;
+  }
+  return found;
 }
 
 function pathSql(path: readonly string[]): string {
@@ -298,14 +400,14 @@ function fromJson(json: string, path: readonly string[], type: ColumnType): stri
   const [field, text] = [`(${json} #> ${keys})`, `(${json} #>> ${keys})`];
   if (isJsonType(type)) return `${field}::${type.name}`;
   if (!type.isArray) return fromText(text, type);
-  // A cast to `timestamp[]` would ignore the zones of the items.
   const name = type.name.replace('[]', '');
-  const item =
-    name.startsWith('timestamp ') || INTEGER_TYPE.test(name)
-      ? fromText('item', { ...type, name })
-      : checkedDate('item', type.name);
-  const items = `SELECT ${item} FROM jsonb_array_elements_text(${field}) AS items (item)`;
-  return `CASE WHEN ${text} IS NOT NULL THEN ARRAY(${items})::${type.name} END`;
+  return arraySql(field, INTEGER_TYPE.test(name) ? fromText('item', { ...type, name }) : 'item', type);
+}
+
+/** @param item converts the text `item`, which is an element of the JSON array */
+function arraySql(json: string, item: string, type: ColumnType): string {
+  const items = `SELECT ${item} FROM jsonb_array_elements_text(${json}) AS items (item)`;
+  return `CASE WHEN jsonb_typeof(${json}) <> 'null' THEN ARRAY(${items})::${type.name} END`;
 }
 
 function fromText(text: string, type: ColumnType): string {
@@ -313,12 +415,5 @@ function fromText(text: string, type: ColumnType): string {
   if (isJsonType(type)) return `to_jsonb(${text})::${type.name}`;
   if (INTEGER_TYPE.test(type.name))
     return `(CASE WHEN ${text} ~ '${WHOLE_NUMBER}' THEN ${text}::numeric::${type.name} ELSE ${text}::${type.name} END)`;
-  const checked = checkedDate(text, type.name);
-  if (!/^timestamp with(?:out)? time zone$/.test(type.name)) return `${checked}::${type.name}`;
-  const number = `${text}::numeric`;
-  const unit = `CASE WHEN ${number} < ${EPOCH_MIN.ms} THEN 1 WHEN ${number} < ${EPOCH_MIN.us} THEN 1e-3
-    WHEN ${number} < ${EPOCH_MIN.ns} THEN 1e-6 ELSE 1e-9 END`;
-  return `(CASE WHEN ${text} ~ '${COMPACT_TIME}' THEN overlay(${text} PLACING 'T' FROM 9 FOR 0)::timestamptz
-    WHEN ${text} ~ '^[0-9]+([.][0-9]+)?([eE][+]?[0-9]+)?$' THEN to_timestamp(${number} * ${unit})
-    ELSE ${checked}::timestamptz END)::${type.name}`;
+  return `${text}::${type.name}`;
 }

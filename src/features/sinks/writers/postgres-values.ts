@@ -59,7 +59,7 @@ function valueByteLength(value: NonNullable<Value>): number {
 /** Writes `value * factor` exactly, even above 2^53, without the cost of a BigInt. */
 function setInt64(view: DataView, position: number, value: number, factor: number): void {
   const high = Math.floor(value / TWO_TO_32);
-  const low = (value - high * TWO_TO_32) * factor;
+  const low = Math.round((value - high * TWO_TO_32) * factor);
   view.setInt32(position, high * factor + Math.floor(low / TWO_TO_32));
   view.setUint32(position + 4, low % TWO_TO_32);
 }
@@ -71,26 +71,42 @@ export function isText(bytes: Buffer): boolean {
 
 /** Whether the bytes are JSON that a `jsonb` column can hold. They are sent as they are, so numbers keep every digit. */
 export function isJsonb(bytes: Buffer): boolean {
-  if (!isUtf8(bytes)) return false;
-  const text = bytes.toString();
-  // Spares most plain text the cost of an exception.
-  if (!/^\s*(?:[[{"\d-]|true|false|null)/.test(text)) return false;
-  try {
-    JSON.parse(text);
-  } catch {
-    return false;
-  }
-  const isPlain = text.length <= JSON_DEPTH_MAX && !/\\u|\d[eE]/.test(text);
-  return isPlain || isWithinJsonbLimits(text);
+  return parseJsonb(bytes) !== undefined;
 }
 
-/** Like {@link isJsonb}, but first replaces escaped NULs and unpaired surrogates by U+FFFD. Returns the bytes that fit. */
-export function toJsonb(bytes: Buffer): Buffer | undefined {
-  if (isJsonb(bytes)) return unescapeUnicode(bytes);
+function parseJsonb(bytes: Buffer): unknown {
+  if (!isUtf8(bytes)) return undefined;
+  const text = bytes.toString();
+  // Spares most plain text the cost of an exception.
+  if (!/^\s*(?:[[{"\d-]|true|false|null)/.test(text)) return undefined;
+  let parsed: unknown;
+  try {
+    parsed = JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+  const isPlain = text.length <= JSON_DEPTH_MAX && !/\\u|\d[eE]/.test(text);
+  return isPlain || isWithinJsonbLimits(text) ? parsed : undefined;
+}
+
+export interface Jsonb {
+  readonly bytes: Buffer;
+  readonly parsed: unknown;
+}
+
+/** Like {@link isJsonb}, but first replaces escaped NULs and unpaired surrogates by U+FFFD. Returns the JSON that fits. */
+export function toJsonb(bytes: Buffer): Jsonb | undefined {
+  const fitting = (json: Buffer): Jsonb | undefined => {
+    const parsed = parseJsonb(json);
+    return parsed === undefined ? undefined : { bytes: unescapeUnicode(json), parsed };
+  };
+  return fitting(bytes) ?? fitting(withoutInvalidEscapes(bytes));
+}
+
+function withoutInvalidEscapes(bytes: Buffer): Buffer {
   const escapes = /\\(?:ud[89ab][\da-f]{2}\\ud[c-f][\da-f]{2}|(u0000|ud[89a-f][\da-f]{2})|.)/gi;
   const text = bytes.toString('latin1').replace(escapes, (found, invalid) => (invalid ? '\\ufffd' : found));
-  const repaired = Buffer.from(text, 'latin1');
-  return isJsonb(repaired) ? unescapeUnicode(repaired) : undefined;
+  return Buffer.from(text, 'latin1');
 }
 
 /**

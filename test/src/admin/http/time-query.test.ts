@@ -11,6 +11,9 @@ describe('valid times', () => {
     ['-250ms', NOW_MS - 250],
     ['-2w', NOW_MS - 14 * 86_400_000],
     ['1764000000000', 1_764_000_000_000],
+    ['1764000000', 1_764_000_000_000],
+    ['1764000000.123', 1_764_000_000_123],
+    ['0', 0],
     ['100000000000', 100_000_000_000],
     ['2026-09-01T00:00:00Z', NOW_MS - 86_400_000],
     ['2026-09-01t00:00:00z', NOW_MS - 86_400_000],
@@ -35,17 +38,6 @@ it.each(['earliest', 'latest', 'max-timestamp'])('%s', (query) => {
 
 describe('invalid times', () => {
   it.each([
-    [
-      '1764000000',
-      '1764000000 is not milliseconds since the epoch',
-      'if these are seconds, in milliseconds that is 1764000000000',
-    ],
-    [
-      '99999999999',
-      '99999999999 is not milliseconds since the epoch',
-      'if these are seconds, in milliseconds that is 99999999999000',
-    ],
-    ['0', '0 is not milliseconds since the epoch', 'for the first record write earliest'],
     ['-1', '-1 is not a relative time', 'write a unit, such as -90s, -15m, -1h or -7d'],
     ['-1y', '-1y is not a relative time', 'write a unit, such as -90s, -15m, -1h or -7d'],
     [
@@ -54,7 +46,7 @@ describe('invalid times', () => {
       'write 2026-09-01T00:00:00Z or an offset such as +02:00',
     ],
   ])('%s', (query, message, hint) => {
-    expect(parseTimeQuery(query, NOW_MS)).toEqual({ message, hint });
+    expect(parseTimeQuery(query, NOW_MS)).toMatchObject({ message, hint });
   });
 
   it.each([
@@ -62,9 +54,9 @@ describe('invalid times', () => {
     ' ',
     '1h',
     '+1h',
-    '1e12',
-    '1764000000000.5',
-    '99999999999999999999',
+    '4711',
+    '99999999999',
+    '9'.repeat(30),
     '2026-02-29T00:00:00Z',
     '2026-02-30T00:00:00Z',
     '2026-13-01T00:00:00Z',

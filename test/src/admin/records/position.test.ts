@@ -26,7 +26,7 @@ describe('parsing a position', () => {
     expect(parseReadPosition(text, NOW_MS)).toEqual(position);
   });
 
-  it.each(['', 'soon', '@', '@earliest', '@1764000000', '1.5', '9007199254740993', '@2026-13-01', '--1'])(
+  it.each(['', 'soon', '@', '@earliest', '@176400000', '1.5', '9007199254740993', '@2026-13-01', '--1'])(
     'rejects "%s"',
     (text) => {
       expect(parseReadPosition(text, NOW_MS)).toMatchObject({
@@ -57,6 +57,8 @@ describe('resolving a position', () => {
   });
 });
 
+const log = (highWatermark: number, lostRanges = []) => ({ logStartOffset: 0, highWatermark, lostRanges });
+
 it.each([
   ['of a very long log', NOW_MS / 1000, NOW_MS / 1000 - 1000],
   ['that stands for no limit', 2 ** 31 - 1, 10],
@@ -64,5 +66,14 @@ it.each([
   ['that stands for no limit', 9_999_999_999_999, 10],
 ])('keeps an offset %s: %d', (_title, count, highWatermark) => {
   const position = { kind: 'offset', count } as const;
-  expect(withUnixTime(position, [{ highWatermark: 0 }, { highWatermark }], NOW_MS)).toEqual(position);
+  expect(withUnixTime(position, [log(0), log(highWatermark)], NOW_MS)).toEqual(position);
+});
+
+it.each([
+  ['in', log(2e9 + 20, [{ offset: 10, endOffset: 2e9 }])],
+  ['beyond', log(1e9 + 20, [{ offset: 10, endOffset: 1e9 }])],
+  ['below', { logStartOffset: 2e9, highWatermark: 2e9 + 20 }],
+])('reads Unix seconds %s the offsets that a restore has skipped as a time', (_title, restored) => {
+  const position = { kind: 'offset', count: NOW_MS / 1000 } as const;
+  expect(withUnixTime(position, [restored], NOW_MS)).toEqual({ kind: 'time', timestampMs: NOW_MS });
 });

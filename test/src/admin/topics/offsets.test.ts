@@ -93,13 +93,13 @@ describe('topics/{topic}/offsets', () => {
     });
   });
 
-  it('suggests milliseconds when given seconds', async () => {
-    expect(await getBody(hub(), '/api/v1/topics/t/offsets?at=latest,1764000000')).toEqual({
+  it('refuses a number that is no time', async () => {
+    expect(await getBody(hub(), '/api/v1/topics/t/offsets?at=latest,4711')).toEqual({
       error: {
         code: 'invalid_request',
-        message: 'at: 1764000000 is not milliseconds since the epoch',
+        message: 'at: "4711" is neither a Unix time since 2001 nor a clear date',
         field: 'at',
-        hint: 'if these are seconds, in milliseconds that is 1764000000000',
+        hint: 'write a time such as 2026-09-01T00:00:00Z',
       },
     });
   });

@@ -49,7 +49,7 @@ it('restores the newest point, or the one that a time or an ID selects', async (
   expect(await succeed(`restore ${URL} --verify-only --at ${createdAt}`)).toContain(`point ${ids[1]}`);
   for (const [flags, exitCode, message] of [
     ['--at -9h', 1, 'the oldest is from'],
-    ['--at 2h', 2, 'Use an age such as -2h'],
+    ['--at 2h', 2, 'a time such as -2h'],
     ['--at 2026-09-01T10:00', 2, 'ambiguous without a time zone'],
     ['--key-file none', 1, 'the key file /none does not exist'],
     ['--from nothing', 1, 'no restore point in "nothing"'],

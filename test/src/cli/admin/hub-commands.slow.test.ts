@@ -240,7 +240,7 @@ describe('produce and consume', () => {
     [['consume', 'log', '--value', 'xml'], 2, /Allowed choices/],
     [['consume', 'log', '--follow', '--group', 'g'], 2, /cannot be combined with --follow/],
     [['produce', 'log', '--json'], 0, /^$/],
-    [['offsets', 'log', '--at', '1764000000'], 2, /seconds/],
+    [['offsets', 'log', '--at', '4711'], 2, /neither a Unix time/],
     [['offsets', 'log', '--at', 'noon'], 2, /^at: "noon" is not a time \(one of earliest, [^;]*\)$/m],
   ] as const)('%j: exit %i', async (argv, expected, message) => {
     const { exitCode, err } = await run(argv);

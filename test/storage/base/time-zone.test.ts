@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { timeZoneOf } from '../../../src/series/time-zone.ts';
+import { timeZoneOf } from '../../../storage/base/time-zone.ts';
 
 const HOUR = 3_600_000;
 
@@ -20,7 +20,7 @@ it.each([
     const timeMs = Date.parse(date) + (quarter * HOUR) / 4;
     const startMs = zone.bucketStart(24 * HOUR, timeMs);
     expect([format(startMs), format(startMs - 1) < format(timeMs)]).toEqual([format(timeMs), true]);
-    expect(zone.startOfDate(Date.parse(format(timeMs)))).toBe(startMs);
+    expect(zone.instantOf(Date.parse(format(timeMs)))).toBe(startMs);
   }
 });
 

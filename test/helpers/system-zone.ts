@@ -1,0 +1,7 @@
+import { onTestFinished, vi } from 'vitest';
+
+/** Sets the time zone of this process until the test ends. */
+export function setSystemZone(name: string): void {
+  vi.stubEnv('TZ', name);
+  onTestFinished(() => void vi.unstubAllEnvs());
+}
