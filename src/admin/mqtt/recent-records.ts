@@ -4,6 +4,7 @@ import type { Hub, Partition, RecordCursor } from '../../../protocols/port/index
 import { lagFrom, offsetBefore } from '../../../protocols/records/lag.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { RecordFilter } from '../records/filter.ts';
+import { startOfLastRecords } from '../records/last-matches.ts';
 import type { RecordReader } from '../records/reader.ts';
 import { RecordSource } from '../records/source.ts';
 
@@ -43,11 +44,12 @@ export async function visitRecentRecords(
       ),
     );
     const budget = { bytesLeft: bytesMax * OVERRUN_FACTOR, heldBytes: 0, isCancelled: false };
-    const source = new RecordSource(
-      partition,
-      { from: offsetBefore(partition, to, count), to },
-      { ...options, budget },
-    );
+    // Counting costs a second read, which only the long gaps of an erasure justify.
+    const from =
+      hub.erasures.versionOf(partition.topicId) === undefined
+        ? offsetBefore(partition, to, count)
+        : await startOfLastRecords(partition, to, count, { ...options, hub }).catch(() => start);
+    const source = new RecordSource(partition, { from, to }, { ...options, budget });
     while (!source.hasEnded) {
       await nextSlice('queries');
       // One unreadable partition makes the result incomplete instead of failing it.
