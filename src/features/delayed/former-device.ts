@@ -12,6 +12,12 @@ export function checkRecipient(hub: Hub, message: StoredMessage): DelayRefusal |
   if (logins === undefined) return undefined;
   const topic = mqttTopicOf(hub, message);
   const name = deviceTopicsOf(hub.settings).targetOf(topic);
-  if (name === undefined || message.acceptedAtMs >= (logins.historyStartMs(name) ?? 0)) return undefined;
+  if (name === undefined) return undefined;
+  // The command would get a stamp after the removal, so the name's next device could replay it.
+  if (hub.users.devices.removed.has(name))
+    return { refused: 'forbidden', message: `The device "${name}" has been removed.` };
+  const removedAtMs = hub.users.get(name) === undefined ? logins.formerRemovalMs(name) : undefined;
+  const startMs = removedAtMs === undefined ? logins.historyStartMs(name) : removedAtMs + 1;
+  if (message.acceptedAtMs >= (startMs ?? 0)) return undefined;
   return { refused: 'forbidden', message: `The command was for an earlier device named "${name}".` };
 }
