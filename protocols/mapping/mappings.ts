@@ -135,8 +135,11 @@ export class Mappings {
 
   /** Whether the MQTT topic is in a tree that carries only the hub's client events or receipts. */
   isClientEvent(mqttTopic: string): boolean {
-    const { clientEventsTopic, receiptsTopic } = this.#settings;
-    return isInTree(mqttTopic, clientEventsTopic) || isInTree(mqttTopic, receiptsTopic);
+    return isInTree(mqttTopic, this.#settings.clientEventsTopic) || this.isReceipt(mqttTopic);
+  }
+
+  isReceipt(mqttTopic: string): boolean {
+    return isInTree(mqttTopic, this.#settings.receiptsTopic);
   }
 
   /** The rule that governs delivery. @param kafkaTopic holds the record, unless that was published over MQTT */

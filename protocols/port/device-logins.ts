@@ -84,15 +84,22 @@ export interface LaterChange {
   readonly leftoversUntilMs?: number;
 }
 
-/** The customers of marked devices. A removal ends a device's assignment. */
+/** The customers of marked devices. A removal ends a device's assignment, and its undo restores that. */
 export interface DeviceCustomers {
   /** False after a restore that could not read the later assignments. `{device}` then matches nothing. */
   readonly isConfirmed: boolean;
   of(name: string): string | undefined;
   /** Whether the device has been released, and not assigned since. */
   isMoving(name: string): boolean;
-  /** Takes devices from their customers. */
-  release(actor: Principal, names: readonly string[]): DeviceOutcomes;
+  /** The customer that the device lost by a removal. Undefined once it has been assigned, or its name has passed on. */
+  removedFrom(name: string): string | undefined;
+  /** From the device's first assignment to its last move that handed over no history. */
+  formerTimeOf(name: string): { readonly fromMs: number; readonly untilMs: number } | undefined;
+  /**
+   * Takes devices from their customers, also from those in {@link removedFrom}.
+   * @param endsHistory extends {@link formerTimeOf} to the present
+   */
+  release(actor: Principal, names: readonly string[], endsHistory?: boolean): DeviceOutcomes;
   /** Does not look for history. A device that has another customer gives `interrupted`, so release it first. */
   assign(
     actor: Principal,

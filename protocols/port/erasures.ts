@@ -14,6 +14,11 @@ export interface Erasures {
   /** Whether an unfinished erasure covers a delayed message. */
   coversDelayed(mqttTopic: () => string, acceptedAtMs: number): boolean;
   /**
+   * Whether a message with its own timestamp is dated within the time of its device's former customer, and the current
+   * customer was not given that history. The publisher must then store it below `WITHHELD_PREFIX`.
+   */
+  withholds(mqttTopic: string, timestampMs: number): boolean;
+  /**
    * Calls the listener once no replica has the messages. The erasure finishes when it resolves, and repeats it if it
    * rejects. Returns a function that unsubscribes.
    */

@@ -70,12 +70,14 @@ export interface Access {
   /**
    * Whether the operation is allowed on an MQTT topic. `kafkaTopic` stores it, and is undefined for `$SYS`. With
    * `DELAY_TOPIC`, a write is a delayed publish: its target must be allowed, and no rule may deny its full name.
+   * @param stamp the arrival stamp of a record to read. With it, a pending erasure hides only the records that it covers.
    */
   allowsMqtt(
     principal: Principal,
     operation: 'read' | 'write',
     mqttTopic: string,
     kafkaTopic: string | undefined,
+    stamp?: number,
   ): boolean;
   /**
    * False if the login's rules forbid this QoS or retain flag on a topic that `allowsMqtt` lets the principal write.

@@ -2,7 +2,7 @@
 
 import { mappingOf } from '../../protocols/mapping/hub-mapping.ts';
 import { RecordTopic } from '../../protocols/mapping/record-topic.ts';
-import type { Hub, Partition, ValueHeader } from '../../protocols/port/index.ts';
+import type { Hub, Partition, RecordCursor, ValueHeader } from '../../protocols/port/index.ts';
 import { isConfinedCopy } from '../../protocols/records/confined-copy.ts';
 import { DELAY_TOPIC } from '../../protocols/records/delay-topic.ts';
 import { type BatchCursor, stampOf } from '../../storage/index.ts';
@@ -47,7 +47,7 @@ export function selectorOf(hub: Hub, { topic, partition }: Partition, selection:
 }
 
 /** The MQTT topic of the record that a dead letter or reject was copied from. A copy of a copy names several. */
-function originalTopics(hub: Hub, cursor: BatchCursor): string[] {
+export function originalTopics(hub: Hub, cursor: RecordCursor): string[] {
   const { bytes } = cursor;
   const headers: ValueHeader[] = [];
   for (cursor.rewindHeaders(); cursor.nextHeader();) {
@@ -62,6 +62,6 @@ function originalTopics(hub: Hub, cursor: BatchCursor): string[] {
   return valuesOf(SOURCE_HEADERS).map((source) => mappingOf(hub).topicOfUnstored(source, original));
 }
 
-function keyOf({ bytes, keyStart, keyEnd }: BatchCursor): Buffer | null {
+function keyOf({ bytes, keyStart, keyEnd }: RecordCursor): Buffer | null {
   return keyStart < 0 ? null : bytes.subarray(keyStart, keyEnd);
 }

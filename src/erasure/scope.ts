@@ -1,17 +1,17 @@
 // The topics that an erasure searches.
-import { deviceTopicsOf, NAME_LEVEL } from '../../protocols/mapping/device-topics.ts';
-import type { Hub, HubSettings, TopicView } from '../../protocols/port/index.ts';
+import { WITHHELD_PREFIX } from '../../protocols/mapping/withheld-topic.ts';
+import type { Hub, TopicView } from '../../protocols/port/index.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
 import { ENABLING_CONFIG } from '../features/queues/dead-letters.ts';
+import { ownTemplates } from '../hub/erasures/templates.ts';
 
 export const RETAINED_TOPIC = '__mqtt_retained';
 
-/** The templates of a device's readings, status, commands, receipts and client events. */
-export function erasedTemplates(settings: HubSettings): string[] {
-  const { readings, status, commands } = deviceTopicsOf(settings).templates;
-  const hubTopics = [settings.receiptsTopic ?? [], settings.clientEventsTopic ?? []].flat();
-  const all = [...readings, ...status, ...commands, ...hubTopics.map((topic) => `${topic}/${NAME_LEVEL}`)];
-  return [...new Set(all)];
+/** The templates of the devices' own topics. A device that has moved may also have withheld readings. */
+export function erasedTemplates(hub: Hub, names: readonly string[]): readonly string[] {
+  const { certain } = ownTemplates(hub);
+  const hasMoved = names.some((name) => hub.users.deviceLogins?.customers.formerTimeOf(name));
+  return hasMoved ? [...certain, ...certain.map((template) => WITHHELD_PREFIX + template)] : certain;
 }
 
 /** The Kafka topics that can hold a record of the filters, or a dead letter or reject of one. */

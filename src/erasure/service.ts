@@ -49,7 +49,7 @@ export class ErasureService implements Service {
   async preview(names: readonly string[]): Promise<{ filters: string[]; topics: string[] }> {
     const { hub, config } = this.#options;
     const { erasedTemplates, searchedTopics } = await import('./scope.ts');
-    const templates = erasedTemplates(hub.settings);
+    const templates = erasedTemplates(hub, names);
     const filters = names.flatMap((name) => filtersOf({ name, templates }));
     return { filters, topics: searchedTopics(hub, config(), filters).map(({ name }) => name) };
   }
@@ -59,7 +59,7 @@ export class ErasureService implements Service {
     const { hub, store } = this.#options;
     const { erasedTemplates } = await import('./scope.ts');
     await store.requireFormat('erasure');
-    const failure = await hub.erasures.request(names, erasedTemplates(hub.settings));
+    const failure = await hub.erasures.request(names, erasedTemplates(hub, names));
     if (failure !== undefined) return failure;
     const deadlineMs = hub.clock.monotonic() + waitMs;
     const isStarting = () => names.some((name) => this.get(name)?.state === 'starting');
@@ -82,6 +82,11 @@ export class ErasureService implements Service {
   names(among: 'all' | 'pending'): string[] {
     const { pending, requests } = this.#options.hub.erasures.records;
     return [...(among === 'all' ? requests.entries.keys() : pending)].sort();
+  }
+
+  /** The devices that had a reading withheld on this node in the last day. */
+  withheldDevices(): string[] {
+    return this.#options.hub.erasures.withheld.devices();
   }
 
   /** Empty unless this node coordinates a pending erasure. */

@@ -30,9 +30,18 @@ export interface SecurityService {
   close(): void;
 }
 
+export interface Arrival {
+  readonly stamp: number;
+  /** An erasure has a later cutoff for receipts. */
+  readonly isReceipt: boolean;
+}
+
 /** Looks up a device's customer for the `{device}` placeholder of access rules. */
 export interface DeviceOwners {
-  ownerOf(device: string): string | undefined;
+  /** Whether an erasure is pending. */
+  readonly isErasing: boolean;
+  /** A pending erasure hides the device, unless `arrival` is that of a record which it does not cover. */
+  ownerOf(device: string, arrival?: Arrival): string | undefined;
   onChange(listener: () => void): void;
 }
 

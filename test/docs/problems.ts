@@ -6,6 +6,8 @@ const FOLDER = 'src/admin/monitoring';
 const CONDITIONS: Record<string, string> = {
   'backlog-given-up':
     'A node deleted [spared records](storage.md#backlogs-of-bridges-and-sinks) because space was short. Dismiss them',
+  'readings-withheld':
+    "In the last day, a moved device uploaded a reading from its [former customer's time](../operations/customers.md#moving-a-device)",
   'erasure-stalled':
     'An [erasure](../operations/customers.md#erasing-a-device) waits, for example for a stopped node, an open transaction, a repair or disk space',
   'backlog-spared':

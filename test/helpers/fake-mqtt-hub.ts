@@ -265,7 +265,12 @@ export class FakeHub implements Hub {
   readonly queues = new LazyQueues(this);
   readonly clock = new TestClock(1_700_000_000_000);
   readonly arrivals = new ArrivalClock(this.clock);
-  readonly erasures = { versionOf() {}, coversDelayed: () => false, onErased: () => () => {} };
+  readonly erasures = {
+    versionOf() {},
+    coversDelayed: () => false,
+    withholds: () => false,
+    onErased: () => () => {},
+  };
   readonly commandCutoffs = { current: {}, async raise() {}, async noteUpgrade() {} };
   readonly log = new TestLog();
   readonly memory = createMemoryBudget(this.clock);

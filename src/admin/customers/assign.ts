@@ -13,7 +13,6 @@ import { delayedOfDevices } from './delayed.ts';
 import { findHistory, type History } from './history.ts';
 
 const NAMES_PENDING_MAX = 16;
-const RETAINED_LISTED_MAX = 100;
 
 export interface Assignment {
   readonly actor: Principal;
@@ -21,10 +20,13 @@ export interface Assignment {
   readonly customer: string | undefined;
   /** Without it, a device with history gets no new customer. */
   readonly history: 'keep' | 'erase' | undefined;
+  /** Allows an erasure to leave messages that the new customer cannot see. */
+  readonly isPartial?: boolean | undefined;
 }
 
 interface Cancelled {
   readonly cancelled: number;
+  /** The topics whose retained commands were cleared. */
   readonly retainedCommands: string[];
 }
 
@@ -32,12 +34,14 @@ export interface AssignmentResult extends Partial<Cancelled> {
   readonly name: string;
   readonly outcome: DeviceOutcome;
   readonly history?: History | undefined;
+  readonly erasedRecords?: number | undefined;
+  readonly isCountComplete?: boolean | undefined;
 }
 
 export async function assignDevices(
   target: AdminTarget,
   customers: DeviceCustomers,
-  { actor, names, customer, history: choice }: Assignment,
+  { actor, names, customer, history: choice, isPartial = false }: Assignment,
 ): Promise<AssignmentResult[]> {
   const { hub } = target;
   await refreshMetadata(hub);
@@ -46,11 +50,20 @@ export async function assignDevices(
   );
   const checked = customer === undefined || choice === 'keep' ? [] : changing;
   const scope = choice === 'erase' ? 'unerasable' : 'all';
-  if (choice === 'erase') await requireErasable(target, changing);
+  const survey = choice === 'erase' ? await requireErasable(target, actor, changing, isPartial) : undefined;
   const histories = await findHistory(target, resourceOwner(hub.access, actor), checked, scope);
 
   const leaving = changing.filter((name) => !histories.has(name));
-  requireSuccess(await customers.release(actor, leaving));
+  const isReturning = (name: string): boolean =>
+    customer !== undefined && customers.removedFrom(name) === customer;
+  const endsHistory = choice === 'erase' || (customer !== undefined && choice !== 'keep');
+  requireSuccess(
+    await customers.release(
+      actor,
+      leaving.filter((name) => !isReturning(name)),
+      endsHistory,
+    ),
+  );
   // An erasure cancels the commands itself, and hides its device from the next customer until it is done.
   const erased = choice === 'erase' ? leaving : [];
   const unstarted = erased.length > 0 ? await startErasure(target, actor, erased) : [];
@@ -70,11 +83,15 @@ export async function assignDevices(
     name,
     outcome: byName.get(name) ?? (histories.has(name) ? 'has-history' : 'interrupted'),
     history: histories.get(name),
+    ...(erased.includes(name) && {
+      erasedRecords: survey?.records.get(name),
+      isCountComplete: survey?.isComplete,
+    }),
     ...cancellations.get(name),
   }));
 }
 
-/** Leaves out the devices whose commands may still wait. */
+/** Cancels the delayed and waiting commands, and clears the retained ones. Leaves out the devices that may have some left. */
 export async function cancelCommands(
   target: Pick<AdminTarget, 'hub' | 'messaging'>,
   names: readonly string[],
@@ -89,15 +106,17 @@ export async function cancelCommands(
   if (delayed === undefined) return results;
   await mapConcurrently([...names.entries()], NAMES_PENDING_MAX, async ([index, name]) => {
     if (messaging === undefined) return;
+    // A cancellation makes the device reconnect, and it would then get its retained commands.
+    const filters = deviceTopicsOf(hub.settings).filters('commands', name);
+    const retained = await messaging.devices.retainedTopics(filters);
+    if (retained === undefined) return;
+    if (retained.length > 0 && !(await messaging.devices.eraseRetained(filters, () => true))) return;
     const waiting = await messaging.devices.cancel(name).catch(() => undefined);
-    const retained = await messaging.devices.retainedTopics(
-      deviceTopicsOf(hub.settings).filters('commands', name),
-    );
-    if (waiting === undefined || waiting.refused === 'unavailable' || retained === undefined) return;
+    if (waiting === undefined || waiting.refused === 'unavailable') return;
     const waitingCount = waiting.refused ? 0 : waiting.cancelled + waiting.alreadySent;
     results.set(name, {
       cancelled: waitingCount + delayed[index]!,
-      retainedCommands: retained.sort().slice(0, RETAINED_LISTED_MAX),
+      retainedCommands: retained.sort(),
     });
   });
   return results;

@@ -4,8 +4,9 @@ import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import type { DelayedMessage } from '../../../protocols/port/index.ts';
 import { DELAY_TOPIC } from '../../../protocols/records/delay-topic.ts';
 import { mqttTopicOf } from '../../features/delayed/kafka-target.ts';
+import { DeviceFilters } from '../../hub/erasures/device-filters.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { DeviceFilters, type HistoryScope, historyFilters } from './device-filters.ts';
+import { type HistoryScope, historyFilters } from './history-filters.ts';
 
 export const DELAYED_OF_DEVICES_METHOD = 'admin/delayed-of-devices';
 const LEADER_TIMEOUT_MS = 60_000;
@@ -47,7 +48,7 @@ export async function serveDelayedOfDevices(
   const filters =
     action !== 'cancel-commands'
       ? historyFilters(hub, names, action)
-      : new DeviceFilters(names, (name) => deviceTopicsOf(hub.settings).filters('commands', name));
+      : new DeviceFilters(names, deviceTopicsOf(hub.settings).templates.commands);
   const counts = new Map(names.map((name) => [name, 0]));
   const devicesById = new Map<string, string[]>();
   const matches = ({ id }: { readonly id: string }, message: DelayedMessage): boolean => {

@@ -1,11 +1,12 @@
 // Finds the devices that have stored messages, which a new customer would see.
 import type { Hub, Partition } from '../../../protocols/port/index.ts';
+import type { DeviceFilters } from '../../hub/erasures/device-filters.ts';
 import { LogScanner, requireCurrent } from '../commands/log-scan.ts';
 import { partitionsOf } from '../commands/scan-newest.ts';
 import { AdminError } from '../http/errors.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { delayedOfDevices } from './delayed.ts';
-import { type DeviceFilters, type HistoryScope, historyFilters } from './device-filters.ts';
+import { type HistoryScope, historyFilters } from './history-filters.ts';
 
 const SEARCH_MS_MAX = 60_000;
 /** After this many bytes, the search leaves out the devices that it has found. */

@@ -1,6 +1,7 @@
 // Routes that give devices to customers.
 import * as z from 'zod';
 import { customerNameProblem } from '../../../protocols/access/customers.ts';
+import { partialSchema } from '../devices/erasure-routes.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { refreshAllNodes } from '../http/nodes.ts';
 import { errorResponses } from '../http/schemas.ts';
@@ -22,6 +23,7 @@ const assignmentSchema = z
       description:
         '`keep` lets the customer see earlier messages, and `erase` starts their erasure. Without it, a device that has any is refused.',
     }),
+    partial: partialSchema,
   })
   .meta({ id: 'DeviceAssignment', description: 'The devices and their new customer.' });
 
@@ -36,7 +38,7 @@ export function customerRoutes(server: HttpServer, target: AdminTarget): void {
   server.post('/api/v1/device-logins::assign', {
     ...batchRoute(
       'assignDevices',
-      "Give devices to a customer. Leaving a customer cancels a device's waiting and delayed commands.",
+      "Give devices to a customer. Leaving a customer cancels a device's waiting, delayed and retained commands.",
       assignmentSchema,
     ),
     handler: async ({ principal: actor, body }) => {
@@ -46,6 +48,7 @@ export function customerRoutes(server: HttpServer, target: AdminTarget): void {
         names: body.devices.map(({ name }) => name),
         customer: body.customer ?? undefined,
         history: body.history,
+        isPartial: body.partial,
       });
       return { results, isBackedUp: await target.continuousBackup?.storeLedger() };
     },

@@ -1,9 +1,11 @@
 // Routes that erase the messages of devices, and show the progress.
 import * as z from 'zod';
 import { auditChange } from '../../../protocols/access/audit.ts';
+import { resourceOwner } from '../../../protocols/access/owners.ts';
 import { reservedNames } from '../../../protocols/mapping/device-templates.ts';
 import type { Principal } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { sum } from '../../../storage/base/sum.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { refreshMetadata } from '../http/nodes.ts';
@@ -11,6 +13,7 @@ import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireSuccess } from '../security/errors.ts';
+import type { Survey } from './erasure-survey.ts';
 
 const DEVICES_MAX = 1000;
 const BODY_BYTES_MAX = 2 * 1024 * 1024;
@@ -23,10 +26,14 @@ const NOT_REACHED = [
   'copies that consumers have written to other topics, and records that only mention the name',
   'earlier restore points, archives and disk snapshots',
   '.cut, .damaged and set-aside files, and freed disk blocks',
-  'topics outside the current [device_topics], group commands and broadcasts',
+  'messages on other topics, group commands and broadcasts',
   "the device's will and later messages, and dead letters that are written during the erasure",
   'its name, login, connection history, topic names, Sparkplug metric names and log entries',
 ];
+
+export const partialSchema = z.boolean().optional().meta({
+  description: "With true, erases a device's known topics even if it has messages on others.",
+});
 
 const requestSchema = z
   .strictObject({
@@ -35,6 +42,7 @@ const requestSchema = z
       .min(1)
       .max(DEVICES_MAX),
     confirm: z.boolean().optional().meta({ description: 'Without true, nothing is erased.' }),
+    partial: partialSchema,
   })
   .meta({ id: 'DeviceErasureRequest', description: 'The devices whose messages to erase.' });
 
@@ -48,6 +56,11 @@ const planSchema = z
     }),
     filters: texts.meta({ description: 'The MQTT topics of the messages.' }),
     topics: texts.meta({ description: 'The Kafka topics that are searched for them.' }),
+    records: count.meta({ description: 'The number of records that those topics had before the erasure.' }),
+    isCountComplete: z.boolean().meta({
+      description:
+        'False if the hub could not search every partition in time. There may then be more records.',
+    }),
     notReached: texts.meta({ description: 'What an erasure leaves, in words.' }),
   })
   .meta({ id: 'DeviceErasurePlan', description: 'What an erasure covers.' });
@@ -85,13 +98,20 @@ export function erasureRoutes(server: HttpServer, target: AdminTarget): void {
       body: requestSchema,
       response: { 200: planSchema, ...errorResponses },
     },
-    handler: async ({ principal, body: { devices, confirm = false } }) => {
+    handler: async ({ principal, body: { devices, confirm = false, partial = false } }) => {
       const names = [...new Set(devices.map(({ name }) => name))];
-      await requireErasable(target, names);
+      const { records, isComplete } = await requireErasable(target, principal, names, partial);
       const plan = await requireErasures(target).preview(names);
       if (confirm) await startErasure(target, principal, names);
       const isBackedUp = confirm ? await target.continuousBackup?.storeLedger() : undefined;
-      return { isAccepted: confirm, isBackedUp, ...plan, notReached: NOT_REACHED };
+      return {
+        isAccepted: confirm,
+        isBackedUp,
+        ...plan,
+        records: sum([...records.values()], (each) => each),
+        isCountComplete: isComplete,
+        notReached: NOT_REACHED,
+      };
     },
   });
 
@@ -130,8 +150,13 @@ export async function startErasure(
   return names.filter((name) => erasures.get(name)?.state === 'starting');
 }
 
-/** @throws AdminError unless every name is exactly that of one known device */
-export async function requireErasable(target: AdminTarget, names: readonly string[]): Promise<void> {
+/** @throws AdminError unless every name is exactly that of one known device, and the erasure would be complete */
+export async function requireErasable(
+  target: AdminTarget,
+  actor: Principal,
+  names: readonly string[],
+  isPartial: boolean,
+): Promise<Survey> {
   const { hub } = target;
   const reserved = reservedNames(hub.settings);
   const invalid = names.find((name) => /^[@$]|[/+#%\p{Cc}]/u.test(name) || reserved.has(name));
@@ -149,6 +174,9 @@ export async function requireErasable(target: AdminTarget, names: readonly strin
       'not_found',
       `The hub knows no device ${JSON.stringify(unknown)}. Check the name with polylog devices list. Nothing was erased.`,
     );
+  if (names.length === 0) return { records: new Map(), isComplete: true };
+  const { surveyErasure } = await import('./erasure-survey.ts');
+  return surveyErasure(target, { owner: resourceOwner(hub.access, actor), names, isPartial });
 }
 
 async function isKnown(target: AdminTarget, name: string): Promise<boolean> {

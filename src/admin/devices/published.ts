@@ -14,12 +14,12 @@ import { count, milliseconds } from '../http/schemas.ts';
 import { payloadPreviewFields, previewOfValue } from '../mqtt/payload-preview.ts';
 import { visitRecentRecords } from '../mqtt/recent-records.ts';
 import type { RecordReader } from '../records/reader.ts';
+import { publisherOf } from './publisher.ts';
 
 export const MESSAGES_MAX = 20;
 const PARTITIONS_MAX = 256;
 /** In a cluster, a device's last publishes can be appended after its connection has ended. */
 const LATE_RECORDS = 1000;
-const CLIENT_ID_ATTRIBUTE = Buffer.from('mqtt.client-id');
 
 export const messageSchema = z.strictObject({
   mqttTopic: z.string(),
@@ -45,7 +45,7 @@ export async function findPublished(hub: Hub, search: Search): Promise<Published
   const needle = Buffer.from(clientId);
   const found = new Map<string, PublishedMessage>();
   const visit = (cursor: RecordCursor, { topic, partition }: Partition): boolean => {
-    if (!isPublishedBy(cursor, needle)) return false;
+    if (publisherOf(cursor) !== clientId) return false;
     const mqttTopic = hub.mapping.topicOf(cursor, topic, partition).messageTopic;
     if (!hub.access.allowsMqtt(principal, 'read', mqttTopic, topic)) return false;
     const { offset, timestampMs } = cursor;
@@ -88,12 +88,4 @@ function newestFirst(messages: ReadonlyMap<string, PublishedMessage>): [string, 
   return [...messages].sort(
     ([, left], [, right]) => right.timestampMs - left.timestampMs || right.offset - left.offset,
   );
-}
-
-/** Reads the attribute, because any producer can write a header of that name. */
-function isPublishedBy(cursor: RecordCursor, clientId: Buffer): boolean {
-  for (cursor.rewindAttributes(); cursor.nextAttribute();)
-    if (CLIENT_ID_ATTRIBUTE.compare(cursor.bytes, cursor.nameStart, cursor.nameEnd) === 0)
-      return clientId.compare(cursor.bytes, cursor.itemStart, cursor.itemEnd) === 0;
-  return false;
 }

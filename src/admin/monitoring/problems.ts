@@ -109,6 +109,7 @@ const NODE_CHECKS: readonly Check[] = [
   sinks,
   backlogs,
   stalledErasures,
+  withheldReadings,
   delayedMessages,
   queues,
   schemaRegistry,
@@ -557,6 +558,15 @@ async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> {
         link,
       );
   }
+}
+
+function* withheldReadings({ target: { erasures } }: CheckContext): Generator<Problem> {
+  for (const name of erasures?.withheldDevices() ?? [])
+    yield warning(
+      'readings-withheld',
+      `readings of ${name} are dated within its former customer's time, so they are withheld. List them with: polylog consume '$withheld/#'`,
+      pageLink('devices', { id: name }),
+    );
 }
 
 function* stalledErasures({ target: { erasures } }: CheckContext): Generator<Problem> {

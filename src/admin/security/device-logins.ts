@@ -169,8 +169,12 @@ const resultsSchema = z
           .optional()
           .meta({ description: 'The waiting and delayed commands that leaving a customer has cancelled.' }),
         retainedCommands: z.array(z.string()).optional().meta({
-          description: 'After leaving a customer: up to 100 topics whose retained commands still arrive.',
+          description: 'After leaving a customer: the topics whose retained commands were cleared.',
         }),
+        erasedRecords: count
+          .optional()
+          .meta({ description: 'With `erase`: the records that the device had.' }),
+        isCountComplete: z.boolean().optional().meta({ description: 'False if it may have had more.' }),
         deletedAtMs: milliseconds.optional().meta({
           description: 'Set by an addition or a check if an earlier user of this name was deleted.',
         }),

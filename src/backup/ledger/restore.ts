@@ -68,9 +68,10 @@ function laterChanges(metadata: Metadata, point: Ledger, copy: Ledger): Map<stri
     if (key.startsWith(ERASURE_PREFIX)) note(key.slice(ERASURE_PREFIX.length), {});
     if (!key.startsWith(ASSIGNMENT_PREFIX)) continue;
     const name = key.slice(ASSIGNMENT_PREFIX.length);
-    const { customer, emptyAtMs = -1 }: Assignment = value;
-    if (before.isMoving || (before.customer !== undefined && before.customer !== customer))
-      note(name, { hasLeftCustomer: true });
+    const { customer, removal, emptyAtMs = -1 }: Assignment = value;
+    // A removal keeps the retained and delayed commands for its undo.
+    const [from, to] = [before.customer ?? before.removal?.customer, customer ?? removal?.customer];
+    if (before.isMoving || (from !== undefined && from !== to)) note(name, { hasLeftCustomer: true });
     if (customer !== undefined && emptyAtMs > before.atMs) note(name, { hadNoHistory: true });
   }
   return changes;

@@ -8,7 +8,7 @@ import { print } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { DeviceFile, updateFile } from './device-file.ts';
 import { sendDevices } from './device-requests.ts';
-import { awaitErasures } from './erase-devices.ts';
+import { awaitErasures, describeRecords } from './erase-devices.ts';
 import { appendHistory } from './history-file.ts';
 import { type FileOptions, namesWith, printOutcomes, rejectSkipped } from './report.ts';
 import { rejectNamesWith, requestedNames, shortList } from './requested-names.ts';
@@ -18,6 +18,7 @@ export interface AssignOptions extends FileOptions {
   readonly none?: true;
   readonly keepHistory?: true;
   readonly erase?: true;
+  readonly partial?: true;
   readonly confirm?: true;
 }
 
@@ -45,7 +46,12 @@ export async function assignDevices(
   if (customer === null && !options.none)
     throw new CommandError('Give the customer with --customer NAME, or use --none.', EXIT.usage);
   const devices = [...(await requestedNames(operands, options, io))].map((name) => ({ name }));
-  const request = { devices, customer, history: options.erase ? 'erase' : options.keepHistory && 'keep' };
+  const request = {
+    devices,
+    customer,
+    history: options.erase ? 'erase' : options.keepHistory && 'keep',
+    partial: options.partial,
+  };
   const results: DeviceResult[] = [];
   let isBackedUp = true;
   const outcomes = await sendDevices(admin, 'assign', request, io, {
@@ -59,8 +65,10 @@ export async function assignDevices(
     await printOutcomes('Devices assigned', outcomes, options, io);
     const cancelled = results.reduce((sum, { cancelled = 0 }) => sum + cancelled, 0);
     if (cancelled > 0) io.out(`Commands cancelled: ${cancelled}.\n`);
+    for (const topic of results.flatMap(({ retainedCommands = [] }) => retainedCommands))
+      io.out(`Retained command cleared: ${topic}\n`);
   }
-  warnOfLeftovers(results, io);
+  warnOfDoubts(results, io);
   const changed = namesWith(outcomes, 'changed');
   if (changed.length > 0 && DeviceFile.exists(out, io))
     await updateFile(out, 'the assignment is not in the history', io, (file) =>
@@ -70,6 +78,11 @@ export async function assignDevices(
       ),
     );
   if (options.erase) await awaitErasures(admin, [...changed, ...namesWith(outcomes, 'unchanged')], io);
+  if (options.erase && options.output === 'table') {
+    const records = results.reduce((sum, { erasedRecords = 0 }) => sum + erasedRecords, 0);
+    const isCountComplete = results.every((result) => result.isCountComplete !== false);
+    io.out(describeRecords('erased', { records, isCountComplete }));
+  }
   rejectSkipped(outcomes, options.erase ? { ...REASONS, 'has-history': UNERASABLE } : REASONS, io);
   if (!isBackedUp)
     throw new CommandError(
@@ -77,11 +90,7 @@ export async function assignDevices(
     );
 }
 
-function warnOfLeftovers(results: readonly DeviceResult[], io: CliIo): void {
-  for (const topic of results.flatMap(({ retainedCommands = [] }) => retainedCommands))
-    io.err(
-      `warning: the retained command on ${topic} still arrives. Clear it with polylog retained clear.\n`,
-    );
+function warnOfDoubts(results: readonly DeviceResult[], io: CliIo): void {
   const doubtful = results.flatMap(({ name, history }) => (history === 'unknown' ? name : []));
   if (doubtful.length > 0)
     io.err(`warning: the hub could not finish its search for the messages of ${shortList(doubtful)}.\n`);

@@ -10,6 +10,7 @@ import { type NameOptions, requestedNames, shortList } from './requested-names.t
 
 export interface EraseOptions extends AdminOptions, NameOptions {
   readonly yes?: true;
+  readonly partial?: true;
 }
 
 const DEVICES_PER_REQUEST = 1000;
@@ -26,38 +27,53 @@ export async function eraseDevices(
 ): Promise<void> {
   const names = [...(await requestedNames(operands, options, io))];
   // The hub checks every name before it erases any.
-  const plan = await send(admin, names, false);
+  let plan = await send(admin, names, { confirm: false, partial: options.partial });
   if (options.output === 'table') io.out(describe(plan));
   if (options.yes) {
-    const { isBackedUp } = await send(admin, names, true);
+    plan = await send(admin, names, { confirm: true, partial: options.partial });
     await awaitErasures(admin, names, io);
-    if (isBackedUp === false)
+    if (plan.isBackedUp === false)
       throw new CommandError(
         'The messages are erased, but the backup target lacks the erasure, so a restore could undo it. The hub keeps trying; see polylog status.',
       );
   }
-  print(io, options, { ...plan, isAccepted: options.yes === true }, () =>
+  print(io, options, plan, () =>
     options.yes
-      ? `Devices erased: ${names.length}.\n`
-      : 'Nothing was erased. To erase these messages for good, add --yes.\n',
+      ? `Devices erased: ${names.length}.\n${describeRecords('erased', plan)}`
+      : `${describeRecords('found', plan)}Nothing was erased. To erase these messages for good, add --yes.\n`,
   );
 }
 
-async function send(admin: AdminClient, names: readonly string[], confirm: boolean): Promise<ErasurePlan> {
+export function describeRecords(
+  verb: 'found' | 'erased',
+  { records, isCountComplete }: Pick<ErasurePlan, 'records' | 'isCountComplete'>,
+): string {
+  return isCountComplete
+    ? `Records ${verb}: ${records}.\n`
+    : `Records ${verb}: at least ${records}. The count, and the search for messages on other topics, left out some partitions.\n`;
+}
+
+async function send(
+  admin: AdminClient,
+  names: readonly string[],
+  choices: { readonly confirm: boolean; readonly partial: true | undefined },
+): Promise<ErasurePlan> {
   const plans: ErasurePlan[] = [];
   for (let start = 0; start < names.length; start += DEVICES_PER_REQUEST) {
     const devices = names.slice(start, start + DEVICES_PER_REQUEST).map((name) => ({ name }));
-    const request = { body: { devices, confirm }, signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) };
+    const request = { body: { devices, ...choices }, signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) };
     plans.push(await admin.request<ErasurePlan>('POST', '/api/v1/device-logins:erase', request));
   }
   const all = (field: 'filters' | 'topics' | 'notReached') => [
     ...new Set(plans.flatMap((plan) => plan[field])),
   ];
   return {
-    isAccepted: confirm,
+    isAccepted: choices.confirm,
     ...(plans.some(({ isBackedUp }) => isBackedUp === false) && { isBackedUp: false }),
     filters: all('filters'),
     topics: all('topics'),
+    records: plans.reduce((sum, { records }) => sum + records, 0),
+    isCountComplete: plans.every(({ isCountComplete }) => isCountComplete),
     notReached: all('notReached'),
   };
 }

@@ -6,14 +6,16 @@ import { StoredMap } from '../stored-map.ts';
 import { type Cutoff, ERASED_TOPIC_PREFIX, ErasureRecords, type ErasureRequest } from './records.ts';
 import { Selection, type Target } from './selection.ts';
 import { ErasedTails, type TailedTopics } from './tails.ts';
+import { WithheldReadings } from './withheld.ts';
 
 type Host = { readonly topics: TailedTopics } & Pick<
   Hub,
-  'arrivals' | 'clock' | 'cluster' | 'settings' | 'topics'
+  'access' | 'arrivals' | 'clock' | 'cluster' | 'rules' | 'settings' | 'topics' | 'users'
 >;
 type Outcome = Promise<SecurityError | undefined>;
 
 export class StoredErasures implements Erasures {
+  readonly withheld: WithheldReadings;
   readonly #hub: Host;
   readonly #listeners = new Set<(messages: ErasedMessages) => Promise<void>>();
   // Set by `open`.
@@ -24,6 +26,7 @@ export class StoredErasures implements Erasures {
 
   constructor(hub: Host) {
     this.#hub = hub;
+    this.withheld = new WithheldReadings(hub);
   }
 
   /** Call before the hub accepts a record. @throws StorageError */
@@ -70,6 +73,10 @@ export class StoredErasures implements Erasures {
       ...Array.from(this.withoutCutoff(), uncut),
     ]);
     return this.#pendingSelection.includesDelayed(mqttTopic(), acceptedAtMs);
+  }
+
+  withholds(mqttTopic: string, timestampMs: number): boolean {
+    return this.withheld.withholds(mqttTopic, timestampMs);
   }
 
   onErased(listener: (messages: ErasedMessages) => Promise<void>): () => void {

@@ -80,6 +80,14 @@ export class ErasureRecords {
     return progress?.stamp === this.requests.entries.get(name)?.cutoff?.stamp ? progress : undefined;
   }
 
+  /** The last arrival stamp that the device's customer must not read, or -1 if no erasure is pending. */
+  hiddenUpTo(name: string, isReceipt: boolean): number {
+    if (!this.#pending.has(name)) return -1;
+    if (isReceipt) return this.progressOf(name)?.receiptStamp ?? Number.POSITIVE_INFINITY;
+    // A new customer gets the device only after the cutoff. Until then, that of a replaced erasure applies.
+    return this.requests.entries.get(name)!.cutoff?.stamp ?? this.progress.entries.get(name)?.stamp ?? 0;
+  }
+
   /** The listener must not throw. */
   onChange(listener: (names: readonly string[]) => void): void {
     this.#listeners.add(listener);

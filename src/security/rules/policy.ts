@@ -20,7 +20,7 @@ import type {
 import { DELAY_TOPIC, DELAYED_PREFIX, parseDelayedName } from '../../../protocols/records/delay-topic.ts';
 import { hasDeviceLevel } from '../../config/definitions/access-rule.ts';
 import { isReservedTopicName } from '../../config/definitions/topic-names.ts';
-import type { DeviceOwners } from '../service.ts';
+import type { Arrival, DeviceOwners } from '../service.ts';
 import { ClientIdRestrictions } from './client-ids.ts';
 import { hasExceptions, holds, overrides, type RankedRule } from './login-rules.ts';
 import { findReadableParts } from './readable-parts.ts';
@@ -35,6 +35,9 @@ export function isAllowed(verdict: Verdict): boolean {
 
 /** No rule contains this character, so a name that ends in it matches only wildcards and prefixes. */
 const UNLISTED = '\0';
+
+/** No erasure covers a record with this arrival. */
+const LATEST: Arrival = { stamp: Number.POSITIVE_INFINITY, isReceipt: false };
 
 export class Policy {
   readonly mappings: Mappings;
@@ -224,7 +227,7 @@ export class Policy {
 
   /** See `Access.customersIn`. */
   customersIn(mqttTopic: string): string[] {
-    return mqttTopic.split('/').flatMap((level) => this.#ownerOf?.(level) ?? []);
+    return mqttTopic.split('/').flatMap((level) => this.#ownerOf?.(level, LATEST) ?? []);
   }
 
   /** See `Access.readableParts`. */

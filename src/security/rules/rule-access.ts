@@ -23,6 +23,8 @@ const OPERATIONS_BYTES = 184;
 interface RuleAccessOptions {
   /** Builds the policy from the current rules. Called on first use and on the first use after each change. */
   loadPolicy(): Policy;
+  /** Whether an erasure is pending. */
+  isErasing?(): boolean;
   readonly denied: Access['denied'];
 }
 
@@ -121,6 +123,20 @@ export class RuleAccess implements Access {
   }
 
   allowsMqtt(
+    principal: Principal,
+    operation: 'read' | 'write',
+    mqttTopic: string,
+    kafkaTopic: string | undefined,
+    stamp = 0,
+  ): boolean {
+    if (this.#allowsMqttTopic(principal, operation, mqttTopic, kafkaTopic)) return true;
+    if (stamp === 0 || this.#options.isErasing?.() !== true) return false;
+    const { policy } = this;
+    const arrival = { stamp, isReceipt: policy.mappings.isReceipt(mqttTopic) };
+    return isAllowed(policy.mqtt({ principal, operation, arrival }, mqttTopic, kafkaTopic));
+  }
+
+  #allowsMqttTopic(
     principal: Principal,
     operation: 'read' | 'write',
     mqttTopic: string,

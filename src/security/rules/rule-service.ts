@@ -42,8 +42,9 @@ export async function openRules(
         (user) => roles.roleOf(user),
         mqtt.delayedPublish,
         (name) => devices.selects(name),
-        (device) => owners.ownerOf(device),
+        (device, arrival) => owners.ownerOf(device, arrival),
       ),
+    isErasing: () => owners.isErasing,
     denied(principal, operation, kind, name, details) {
       denials[kind]++;
       recent.add(principal, operation, kind, name, details);

@@ -20,7 +20,7 @@ import {
   hasDeviceLevel,
   isWildcardRule,
 } from '../../config/definitions/access-rule.ts';
-import type { DeviceOwners } from '../service.ts';
+import type { Arrival, DeviceOwners } from '../service.ts';
 import { FilterIndex, widestLevels } from './filter-index.ts';
 import { LoginRuleCache } from './login-rule-cache.ts';
 import { hasExceptions, holds, overrides, type RankedRule } from './login-rules.ts';
@@ -33,6 +33,7 @@ export interface Query {
   readonly principal: Principal;
   readonly operation: Operation;
   readonly request?: MqttRequest | undefined;
+  readonly arrival?: Arrival | undefined;
 }
 
 type Effect = AccessRule['effect'];
@@ -108,13 +109,13 @@ export class RuleSet {
   readonly #acceptsTopic = (rule: RankedRule, query: Query, topic: string): boolean =>
     coversOperation(rule, query.operation) &&
     holds(rule, query.request) &&
-    matchesTopic(rule.name, query.principal, topic, this.#ownerOf) &&
+    matchesTopic(rule.name, query.principal, topic, this.#ownerOf, query.arrival) &&
     this.#coversAddress(rule, query.principal) &&
     !(hasExceptions(rule) && this.#isOverriddenAt(query, rule, topic));
 
   #isOverriddenAt(query: Query, deny: AccessRuleView, topic: string): boolean {
     return this.#isOverridden(query, deny, topic, (_name, allow) =>
-      matchesTopic(allow.name, query.principal, topic, this.#ownerOf),
+      matchesTopic(allow.name, query.principal, topic, this.#ownerOf, query.arrival),
     );
   }
 

@@ -4,7 +4,7 @@ import { belongsTo, DEVICE_LEVEL } from '../../../protocols/access/customers.ts'
 import { HASH, PLUS, SLASH } from '../../../protocols/mapping/topic-filter.ts';
 import type { Principal } from '../../../protocols/port/index.ts';
 import { placeholderValue } from '../../config/definitions/access-rule.ts';
-import type { DeviceOwners } from '../service.ts';
+import type { Arrival, DeviceOwners } from '../service.ts';
 
 const BRACE = 0x7b;
 const USER = '{user}';
@@ -16,6 +16,7 @@ export function matchesTopic(
   principal: Principal,
   topic: string,
   ownerOf?: DeviceOwners['ownerOf'],
+  arrival?: Arrival,
 ): boolean {
   const first = name.charCodeAt(0);
   // [MQTT-4.7.2-1]
@@ -28,7 +29,7 @@ export function matchesTopic(
     if (placeholder === DEVICE_LEVEL) {
       const slash = topic.indexOf('/', topicAt);
       const end = slash < 0 ? topic.length : slash;
-      if (!belongsTo(principal, ownerOf?.(topic.slice(topicAt, end)))) return false;
+      if (!belongsTo(principal, ownerOf?.(topic.slice(topicAt, end), arrival))) return false;
       topicAt = end;
       at += placeholder.length;
       continue;

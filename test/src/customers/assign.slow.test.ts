@@ -2,7 +2,6 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { TEST_ACTOR } from '../../helpers/secure-hub.ts';
-import { eventually } from '../../helpers/wait.ts';
 import { type Fleet, MODES, openFleet, rule, startFleet } from './fixture.ts';
 
 const OWNERS = { 'a-1': 'acme', 'b-1': 'borg', 'a-10': 'borg' };
@@ -53,7 +52,7 @@ describe.each(MODES)('%s', { timeout: 90_000 }, (mode) => {
     ]);
   });
 
-  test('a move cancels the waiting and delayed commands, and lists the retained ones', async () => {
+  test('a move cancels the waiting and delayed commands, and clears the retained ones', async () => {
     const fleet = await startFleet(mode);
     const [ann, bob] = [await (await fleet.person('acme')).connect(), await fleet.person('borg')];
     await ann.publishAsync('commands/a-1/door', 'open', { qos: 1 });
@@ -63,17 +62,17 @@ describe.each(MODES)('%s', { timeout: 90_000 }, (mode) => {
 
     expect(await fleet.polylog('devices assign a-1 --customer borg --keep-history')).toMatchObject({
       exitCode: 0,
-      out: 'Devices assigned: 1. Unchanged: 0. Skipped: 0.\nCommands cancelled: 2.\n',
-      err: expect.stringContaining('the retained command on commands/a-1/limit still arrives'),
+      out: 'Devices assigned: 1. Unchanged: 0. Skipped: 0.\nCommands cancelled: 2.\nRetained command cleared: commands/a-1/limit\n',
     });
     expect((await fleet.api('delayed/messages')).body.items).toMatchObject([{ topic: 'commands/a-10/horn' }]);
     await expect(ann.publishAsync('commands/a-1/door', 'open', { qos: 1 })).rejects.toThrow(/Not authorized/);
     await bob.api('commands', { to: 'a-1', payload: 'welcome' });
     const truck = await fleet.device('a-1', { clean: false });
     await truck.subscribeAsync('commands/a-1/#', { qos: 1 });
-    await eventually(() =>
-      expect([...new Set(truck.received)].sort()).toEqual(['commands/a-1 welcome', 'commands/a-1/limit 80']),
-    );
+    await bob.api('commands', { to: 'a-1', payload: 'last' });
+    await truck.receives('commands/a-1 last');
+    expect(truck.received).toEqual(['commands/a-1 welcome', 'commands/a-1 last']);
+    expect((await fleet.api('mqtt/retained?filter=commands/%23')).body.items).toEqual([]);
   });
 });
 

@@ -86,6 +86,28 @@ test.for(['keep-history', 'erase'])(
   },
 );
 
+test("a restore clears a moved device's retained commands, and keeps a removed one's for the undo", async () => {
+  const { source, toml } = directoryTarget();
+  const fleet = await startFleet('one node', { toml });
+  const admin = await fleet.device('admin');
+  for (const name of ['a-1', 'b-1'])
+    await admin.publishAsync(`commands/${name}`, 'unlock', { qos: 1, retain: true });
+  const point = await takePoint(fleet);
+  await fleet.polylog('devices assign a-1 --customer borg --keep-history');
+  await fleet.polylog('devices remove b-1');
+  await fleet.stop();
+
+  const restored = await restore(`${source} --from ${point}`);
+  await restored.api('device-logins:readmit', {
+    devices: [{ name: 'b-1', password: PASSWORD }],
+    removedSinceMs: 0,
+  });
+  expect((await restored.customers())['b-1']).toBe('borg');
+  expect((await restored.api('mqtt/retained?filter=%23')).body.items).toMatchObject([
+    { topic: 'commands/b-1' },
+  ]);
+});
+
 test('a restore does not show a new customer the history that was deleted before its assignment', async () => {
   const { source, toml } = directoryTarget();
   const fleet = await startFleet('one node', { toml });

@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { describe, expect, test, vi } from 'vitest';
 import { inspect } from '../../helpers/inspect.ts';
 import { eventually } from '../../helpers/wait.ts';
-import { type Fleet, MODES, rule, startFleet } from '../customers/fixture.ts';
+import { type Fleet, MODES, startFleet } from '../customers/fixture.ts';
 import {
   consumeReadings,
   filesWithSecrets,
@@ -119,18 +119,6 @@ describe.each(MODES)('%s', { timeout: 120_000 }, (mode) => {
     expect((await recordsOf(fleet.nodes[0])).filter((record) => record.endsWith(' old'))).toEqual([]);
     expect(await topicsOf(fleet, 'delayed/messages')).toEqual([]);
   });
-});
-
-test('--erase refuses a device whose customer would still see messages outside its own topics', async () => {
-  const fleet = await startFleet('one node', { toml: rule('*', 'read', 'photos/{device}') });
-  const admin = await fleet.device('admin');
-  for (const topic of ['photos/a-1', 'readings/a-1']) await admin.publishAsync(topic, 'old', { qos: 1 });
-  expect(await fleet.polylog('devices assign a-1 --customer borg --erase')).toMatchObject({
-    exitCode: 1,
-    err: expect.stringContaining('no erasure reaches'),
-  });
-  expect((await fleet.customers())['a-1']).toBe('acme');
-  expect(await recordsOf(fleet.nodes[0])).toHaveLength(1);
 });
 
 test.for(MODES)(

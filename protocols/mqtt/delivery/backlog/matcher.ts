@@ -28,7 +28,7 @@ export interface QueueOwner extends Subscriber, RestrictedSubscriber {
   readonly writesReceipts?: boolean;
   /** Narrows the records that must be read. Their neighbours can still be offered. */
   readonly queryOptions?: TopicQueryOptions;
-  mayRead(mqttTopic: string, kafkaTopic: string): boolean;
+  mayRead(mqttTopic: string, kafkaTopic: string, stamp?: number): boolean;
 }
 
 export interface MatcherOptions {

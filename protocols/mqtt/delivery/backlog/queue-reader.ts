@@ -513,7 +513,7 @@ export class QueueReader {
     wait.isDisplaced = offset < cursor.displacedEnd;
     wait.isTooOld =
       this.#oldestMs > 0 && !cursor.isReplay && arrivalMs(this.#options.hub, record) < this.#oldestMs;
-    const mayRead = this.#subscriber.mayRead(topic, source.partition.topic);
+    const mayRead = this.#subscriber.mayRead(topic, source.partition.topic, record.stamp);
     if (!mayRead && isForOthers(this.#subscriber, topic, source.partition.topic)) return 'unrelated';
     const verdict = verdictOf(this.#subscriber, delivery, message, mayRead, wait);
     const taken = verdict === 'own' || this.#consumer.take(cursor, record, delivery, verdict);

@@ -552,7 +552,8 @@ export class Dispatcher implements LogSource {
       lag.handOver(this, offset, this.#stamp, 'order');
       return false;
     }
-    const verdict = verdictOf(session, delivery, reader.message, session.mayRead(topic, this.#kafkaTopic));
+    const mayRead = session.mayRead(topic, this.#kafkaTopic, this.#stamp);
+    const verdict = verdictOf(session, delivery, reader.message, mayRead);
     if (reader.settle(session, delivery, verdict)) return true;
     lag?.begin(this, offset);
     return false;

@@ -154,7 +154,8 @@ function resend(
   // A QoS 2 exchange is completed, because the client may hold its packet ID [MQTT-4.3.3-7].
   const mayDrop = awaited === 'puback';
   const isExpired = !retain && record !== undefined && session.commands?.sender.expiresInFlight(record);
-  if (!session.mayRead(topicName, kafkaTopic)) session.abandon(packetId, 'not-authorized', message);
+  if (!session.mayRead(topicName, kafkaTopic, record?.stamp))
+    session.abandon(packetId, 'not-authorized', message);
   else if (mayDrop && (isExpired || message.remainingMs <= 0)) session.abandon(packetId, 'expired', message);
   else if (mayDrop && isTooOld) {
     session.perClient.skippedOffsets++;

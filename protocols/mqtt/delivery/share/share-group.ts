@@ -34,6 +34,7 @@ interface SharedGroupOptions {
     connected: readonly GroupMember[],
     mqttTopic: string,
     kafkaTopic: string | undefined,
+    stamp: number | undefined,
   ): boolean;
   /** Called when the group's cursors or unacknowledged messages change. */
   onDirty(group: SharedGroup): void;
@@ -60,9 +61,10 @@ export class SharedGroup extends Session implements LeaseOwner {
   /** Redeliveries that wait for an unavailable partition, so that they do not block the other partitions. */
   readonly #postponed = new Map<LogSource, LogPosition[]>();
   #isRedelivering = false;
-  /** The topics of the message being delivered, set by {@link mayRead}. */
+  /** The topics and stamp of the message being delivered, set by {@link mayRead}. */
   #mqttTopic = '';
   #kafkaTopic: string | undefined;
+  #stamp: number | undefined;
   #hasConnectedReader = true;
 
   constructor(options: SharedGroupOptions) {
@@ -142,12 +144,15 @@ export class SharedGroup extends Session implements LeaseOwner {
    * Whether any member may read the message; if none may, the group skips it. Offline members count, so that an
    * unauthorized member cannot move the cursor past their messages.
    */
-  override mayRead(mqttTopic: string, kafkaTopic: string | undefined): boolean {
+  override mayRead(mqttTopic: string, kafkaTopic: string | undefined, stamp?: number): boolean {
     this.#mqttTopic = mqttTopic;
     this.#kafkaTopic = kafkaTopic;
+    this.#stamp = stamp;
     this.#hasConnectedReader =
       !this.#options.hub.access.enforced || this.#members.some((member) => this.#isReader(member));
-    return this.#hasConnectedReader || this.#options.hasOfflineReader(this.#members, mqttTopic, kafkaTopic);
+    return (
+      this.#hasConnectedReader || this.#options.hasOfflineReader(this.#members, mqttTopic, kafkaTopic, stamp)
+    );
   }
 
   /** The members' rules differ and change, so they narrow nothing. */
@@ -168,7 +173,10 @@ export class SharedGroup extends Session implements LeaseOwner {
   }
 
   #isReader(member: GroupMember): boolean {
-    return member.mayRead(this.#mqttTopic, this.#kafkaTopic) && this.#options.mayJoin(member.principal);
+    return (
+      member.mayRead(this.#mqttTopic, this.#kafkaTopic, this.#stamp) &&
+      this.#options.mayJoin(member.principal)
+    );
   }
 
   /** Returns false if no member can accept the message now. */
@@ -250,7 +258,7 @@ export class SharedGroup extends Session implements LeaseOwner {
       this,
       delivery,
       reader.message,
-      this.mayRead(match.topic, source.partition.topic),
+      this.mayRead(match.topic, source.partition.topic, reader.stamp),
     );
     if (verdict === 'send' && !this.#hasConnectedReader) {
       this.#parkedMessages.push(position);

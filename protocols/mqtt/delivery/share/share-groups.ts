@@ -364,6 +364,7 @@ export class SharedGroups {
     connected: readonly GroupMember[],
     mqttTopic: string,
     kafkaTopic: string | undefined,
+    stamp: number | undefined,
   ): boolean {
     if (rejoinTimer !== undefined) return true;
     const { hub, ownerOf } = this.#options;
@@ -372,7 +373,7 @@ export class SharedGroups {
       // The rights of an unowned session are unknown until a user adopts it.
       const mayRead =
         owner === undefined ||
-        (mayJoin(owner) && hub.access.allowsMqtt(owner, 'read', mqttTopic, kafkaTopic));
+        (mayJoin(owner) && hub.access.allowsMqtt(owner, 'read', mqttTopic, kafkaTopic, stamp));
       if (mayRead && !connected.some((member) => member.clientId === clientId)) return true;
     }
     return false;

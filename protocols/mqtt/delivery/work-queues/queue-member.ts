@@ -336,7 +336,7 @@ export class QueueMember implements RecordOutlet {
     if (
       !match.delivers ||
       !matchesFilter(this.#filter, match.topic) ||
-      !session.mayRead(match.topic, partition.topic)
+      !session.mayRead(match.topic, partition.topic, reader.stamp)
     )
       return 'decline';
     // A republished job can carry the delivery count of its earlier life.

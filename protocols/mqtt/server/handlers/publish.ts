@@ -87,7 +87,7 @@ function receive(client: ConnectedClient, publish: Publish): HandlerResult {
 }
 
 function store(client: ConnectedClient, publish: Publish, namedRoute: Route): HandlerResult {
-  const { bytes, start, end, properties, record, inbound, receivedAtMs } = publish;
+  const { properties } = publish;
   const { version } = client.session;
   const { delay } = namedRoute;
   const route = delay === undefined ? namedRoute : namedRoute.target;
@@ -104,6 +104,14 @@ function store(client: ConnectedClient, publish: Publish, namedRoute: Route): Ha
   if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, publish, route))
     return undefined;
   if (typeof delay === 'object') return publishDelayed(client, publish, route, delay.seconds);
+  return append(client, publish, route);
+}
+
+/** Stores a publish that is authorized. */
+function append(client: ConnectedClient, publish: Publish, route: Route): HandlerResult {
+  const { bytes, start, end, properties, record, inbound, receivedAtMs } = publish;
+  const { version } = client.session;
+  const payloadLength = publish.payloadEnd - publish.payloadStart;
   const partition = route.partition(client.session.owner);
   if (partition === undefined) return awaitTopic(client, publish, route);
   if (partition.reopening !== undefined) return partition.reopening;
@@ -113,6 +121,11 @@ function store(client: ConnectedClient, publish: Publish, namedRoute: Route): Ha
   if (version === 5 && properties.userPropertyCount > 0) {
     const chosen = chosenTimestamp(client.context, client.session, route, properties, bytes, receivedAtMs);
     if (typeof chosen === 'object') return reject(client, publish, route, chosen);
+    const withheld = client.context.routes.withheld(route, chosen);
+    if (withheld !== undefined) {
+      publish.retain = false;
+      return append(client, publish, withheld);
+    }
     publish.chosenMs = chosen;
   }
   if (publish.qos === 2 && client.session.durable !== undefined) {

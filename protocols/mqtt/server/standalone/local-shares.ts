@@ -99,8 +99,8 @@ class LocalMember implements GroupMember, Participation {
     return this.delivery.subscriber.hasCapacity;
   }
 
-  mayRead(mqttTopic: string, kafkaTopic: string | undefined): boolean {
-    return this.delivery.subscriber.mayRead(mqttTopic, kafkaTopic);
+  mayRead(mqttTopic: string, kafkaTopic: string | undefined, stamp?: number): boolean {
+    return this.delivery.subscriber.mayRead(mqttTopic, kafkaTopic, stamp);
   }
 
   offer(message: MessageView, origin: Origin | undefined): boolean {

@@ -93,6 +93,17 @@ export function publishDirectly(
   const refused = checkTopic(hub, author.principal, route, message.payload.length > 0, true);
   if (refused !== undefined) return refused;
   if (typeof route.delay === 'object') return publishDelayed(hub, author, message, route.delay);
+  return publishOn(context, author, message, route);
+}
+
+/** Stores a message that is authorized. */
+function publishOn(
+  context: DirectPublishContext,
+  author: Author,
+  message: DirectMessage,
+  route: Route,
+): Outcome | Promise<Outcome> {
+  const { hub } = context;
   const partition = route.partition(ownerOf(hub.access, author.principal));
   if (partition?.reopening)
     return partition.reopening.then(() => validateAndPublish(context, author, message, route));
@@ -157,7 +168,7 @@ export function resolveDelayed(context: DirectPublishContext, delayed: DelayedPu
     partition,
     check: route.validatedTopic && (() => checkSchema(hub, route, message, delayed.dueMs)),
     append(id, verdict) {
-      const outcome = publishTo(context, delayed, message, route, verdict, id);
+      const outcome = publishTo(context, delayed, message, route, verdict, undefined, id);
       return outcome.reasonCode === undefined ? outcome.logWritten : toDelayRefusal(outcome);
     },
   };
@@ -175,7 +186,7 @@ function validateAndPublish(
   route.partition(owner);
   const topic = route.validatedTopic;
   if (topic === undefined && message.exchange === undefined)
-    return publishTo(context, author, message, route, undefined);
+    return dateAndPublish(context, author, message, route, undefined);
   const receivedAtMs = hub.clock.now();
   const attempt = (): Outcome | Promise<Outcome> => {
     const partition = route.partition(owner);
@@ -184,10 +195,27 @@ function validateAndPublish(
     const verdict = route.validatedTopic && checkSchema(hub, route, message, receivedAtMs);
     return verdict instanceof Promise
       ? verdict.then(attempt)
-      : publishTo(context, author, message, route, verdict);
+      : dateAndPublish(context, author, message, route, verdict);
   };
   if (topic === undefined) return attempt();
   return validatedPublishes.run(`${topic.topicId}/${author.principal.name}/${author.clientId}`, attempt);
+}
+
+/** Applies the message's own timestamp, which a delayed message does not have. */
+function dateAndPublish(
+  context: DirectPublishContext,
+  author: Author,
+  message: DirectMessage,
+  route: Route,
+  verdict: ValueVerdict | undefined,
+): Outcome | Promise<Outcome> {
+  // The topic may have been deleted meanwhile.
+  const chosenMs = route.rules && chosenTimestamp(context, author, route, message.properties, message.bytes);
+  if (typeof chosenMs === 'object') return chosenMs;
+  const withheld = context.routes.withheld(route, chosenMs);
+  return withheld === undefined
+    ? publishTo(context, author, message, route, verdict, chosenMs)
+    : publishOn(context, author, { ...message, retain: false }, withheld);
 }
 
 /** @param verdict undefined if the topic is not validated */
@@ -197,6 +225,7 @@ function publishTo(
   message: DirectMessage,
   route: Route,
   verdict: ValueVerdict | undefined,
+  chosenMs: number | undefined,
   delayId?: string,
 ): Outcome {
   const { hub, retained, routes } = context;
@@ -210,8 +239,6 @@ function publishTo(
     };
   const brokenRule = checkMessage(route, bytes.length + payload.length);
   if (brokenRule !== undefined) return brokenRule;
-  const chosenMs = chosenTimestamp(context, author, route, message.properties, bytes);
-  if (typeof chosenMs === 'object') return chosenMs;
   if (verdict?.refused !== undefined) return refuseBySchema(hub, route, author, message, verdict);
   if (verdict !== undefined) hub.validation.count(route.validatedTopic!, 'valid', 1);
   if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route, owner);

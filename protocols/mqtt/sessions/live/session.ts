@@ -328,9 +328,10 @@ export class Session implements Recipient {
     });
   }
 
-  /** Must be called directly before every delivery. `kafkaTopic` is undefined for `$SYS`. */
-  mayRead(mqttTopic: string, kafkaTopic: string | undefined): boolean {
-    return !this.#access.enforced || this.#access.allowsMqtt(this.principal, 'read', mqttTopic, kafkaTopic);
+  /** Must be called directly before every delivery. `Access.allowsMqtt` describes the arguments. */
+  mayRead(mqttTopic: string, kafkaTopic: string | undefined, stamp?: number): boolean {
+    const access = this.#access;
+    return !access.enforced || access.allowsMqtt(this.principal, 'read', mqttTopic, kafkaTopic, stamp);
   }
 
   confiningCustomer(filter: string): string | undefined {

@@ -12,6 +12,7 @@ import { OVERFLOW_TOPIC } from '../../../mapping/overflow-topic.ts';
 import type { CompiledRule } from '../../../mapping/rule.ts';
 import { isTopicName, levelCount, QUEUE_PREFIX } from '../../../mapping/topic-filter.ts';
 import { isMqttUtf8 } from '../../../mapping/utf8.ts';
+import { WITHHELD_PREFIX } from '../../../mapping/withheld-topic.ts';
 import type { Hub, Partition, Principal, Published, TopicError, TopicView } from '../../../port/index.ts';
 import { DELAYED_PREFIX, parseDelayedName } from '../../../records/delay-topic.ts';
 import { closedTopic, topicRules, type WriteRules } from '../../../writes/topic-rules.ts';
@@ -221,6 +222,13 @@ export class Routes {
     return route;
   }
 
+  /** The route that replaces this one, if the message's own timestamp requires that; see `Erasures.withholds`. */
+  withheld({ mqttTopic }: Route, timestampMs: number | undefined): Route | undefined {
+    if (timestampMs === undefined || !this.#hub.erasures.withholds(mqttTopic, timestampMs)) return undefined;
+    const topic = WITHHELD_PREFIX + mqttTopic;
+    return new Route(this.#hub, Buffer.from(topic), topic, false, overflowing(topic), 0);
+  }
+
   /** Indexes a publish to the overflow topic, and warns about the first one for each cause. */
   reportOverflow({ mqttTopic, kafkaTopic }: Route, owner: Owner): void {
     // Readers need the entry only once the message's own topic exists, so the publish does not wait for it.
@@ -229,8 +237,8 @@ export class Routes {
       void mappingOf(this.#hub).redirects.add(overflow.topicId, 'record', mqttTopic);
     const cause = this.#hub.topics.autoCreateObstacle(kafkaTopic, owner) ?? 'name';
     if (this.#reportedOverflowCauses.has(cause)) return;
-    // Bridge states are expected there, and `$SYS/#` is not a valid rule.
-    if (isBridgeStateTopic(mqttTopic)) return;
+    // These are expected there, and no rule can move them.
+    if (isBridgeStateTopic(mqttTopic) || mqttTopic.startsWith(WITHHELD_PREFIX)) return;
     this.#reportedOverflowCauses.add(cause);
     const [firstLevel, ...otherLevels] = mqttTopic.split('/');
     const isPerDevice = cause === 'limit' && firstLevel !== '';
@@ -297,8 +305,7 @@ export class Routes {
   }
 
   #createDelayed(key: Buffer, isKept: boolean, topic: string): Route {
-    const unmapped: MappedTopic = { rule: undefined, kafkaTopic: OVERFLOW_TOPIC, keyOf: () => topic };
-    const route = new Route(this.#hub, key, topic, isKept, unmapped, REASON.TOPIC_NAME_INVALID);
+    const route = new Route(this.#hub, key, topic, isKept, overflowing(topic), REASON.TOPIC_NAME_INVALID);
     const delayed = parseDelayedName(topic);
     route.delay =
       delayed === undefined
@@ -306,6 +313,10 @@ export class Routes {
         : { seconds: delayed.seconds, target: this.#create(Buffer.from(delayed.target), isKept) };
     return route;
   }
+}
+
+function overflowing(topic: string): MappedTopic {
+  return { rule: undefined, kafkaTopic: OVERFLOW_TOPIC, keyOf: () => topic };
 }
 
 /** A connection's route caches. */

@@ -6,7 +6,7 @@ import type { Clock } from '../../../../storage/index.ts';
 import { ErasureRecords } from '../../../hub/erasures/records.ts';
 import { type Put, StoredMap } from '../../../hub/stored-map.ts';
 import { ASSIGNMENT_PREFIX, nextVersionMs, RESTORED_PREFIX, UNCONFIRMED, UNSETTLED } from '../../ledger.ts';
-import type { DeviceOwners, SecurityContext } from '../../service.ts';
+import type { Arrival, DeviceOwners, SecurityContext } from '../../service.ts';
 
 const assignmentSchema = z.object({
   atMs: z.number(),
@@ -16,6 +16,12 @@ const assignmentSchema = z.object({
   isMoving: z.literal(true).optional(),
   /** The `atMs` of the last assignment that handed over no history. */
   emptyAtMs: z.number().optional(),
+  /** The `atMs` of the first assignment. Release 0.11.0 did not store it. */
+  firstAtMs: z.number().optional(),
+  /** The time of the last move that handed over no history. */
+  formerUntilMs: z.number().optional(),
+  /** The customer that a removal has taken. `atMs` is the time of the tombstone. */
+  removal: z.object({ customer: z.string(), atMs: z.number() }).optional(),
 });
 
 export type Assignment = z.output<typeof assignmentSchema>;
@@ -58,9 +64,14 @@ export class Assignments implements DeviceOwners {
     return !this.#restored.entries.has(UNCONFIRMED);
   }
 
+  get isErasing(): boolean {
+    return this.#erasures.pending.size > 0;
+  }
+
   /** A pending erasure hides a device, because its records stay readable until their segments are rewritten. */
-  ownerOf(device: string): string | undefined {
-    return this.isConfirmed && !this.#erasures.pending.has(device) && !this.laterChangeOf(device)
+  ownerOf(device: string, arrival?: Arrival): string | undefined {
+    const isHidden = (arrival?.stamp ?? 0) <= this.#erasures.hiddenUpTo(device, arrival?.isReceipt === true);
+    return this.isConfirmed && !isHidden && !this.laterChangeOf(device)
       ? this.entries.get(device)?.customer
       : undefined;
   }
@@ -92,9 +103,16 @@ export class Assignments implements DeviceOwners {
   }
 
   /** The writes for the transaction that removes the device. */
-  removal(device: string): Put[] {
+  removal(device: string, atMs: number): Put[] {
     const { customer, isMoving } = this.entries.get(device) ?? {};
-    return (customer ?? isMoving) === undefined ? [] : [this.put(device, {})];
+    if (customer !== undefined) return [this.put(device, { removal: { customer, atMs } })];
+    return isMoving ? [this.put(device, {})] : [];
+  }
+
+  /** The customer that the removal with this tombstone has taken. An earlier removal may have been another device's. */
+  takenBy(device: string, removedAtMs: number | undefined): string | undefined {
+    const { removal } = this.entries.get(device) ?? {};
+    return removal?.atMs === removedAtMs ? removal?.customer : undefined;
   }
 
   /** Renews every entry first, so that it supersedes any later one that the restore could not read. */
@@ -113,6 +131,14 @@ export class Assignments implements DeviceOwners {
 
   #next(device: string, state: Omit<Assignment, 'atMs'>): Assignment {
     const previous = this.entries.get(device);
-    return { ...state, emptyAtMs: previous?.emptyAtMs, atMs: nextVersionMs(previous, this.#clock.now()) };
+    const atMs = nextVersionMs(previous, this.#clock.now());
+    const first = [previous, { ...state, atMs }].find((entry) => entry?.customer !== undefined);
+    return {
+      ...state,
+      emptyAtMs: previous?.emptyAtMs,
+      firstAtMs: previous?.firstAtMs ?? first?.atMs,
+      formerUntilMs: state.formerUntilMs ?? previous?.formerUntilMs,
+      atMs,
+    };
   }
 }

@@ -9,15 +9,18 @@ import type {
 } from '../../../../protocols/port/index.ts';
 import type { Assignments } from './assignments.ts';
 import { type BatchParts, type Decision, writeBatch } from './batch-writer.ts';
+import type { FormerDevices } from './former-devices.ts';
 
 /** Counts every name that has ever had a customer. */
 const ASSIGNMENTS_MAX = 1_000_000;
 
+type Parts = BatchParts & { readonly former: FormerDevices };
+
 export class HubDeviceCustomers implements DeviceCustomers {
-  readonly #parts: BatchParts;
+  readonly #parts: Parts;
   readonly #assignments: Assignments;
 
-  constructor(parts: BatchParts, assignments: Assignments) {
+  constructor(parts: Parts, assignments: Assignments) {
     this.#parts = parts;
     this.#assignments = assignments;
   }
@@ -34,14 +37,31 @@ export class HubDeviceCustomers implements DeviceCustomers {
     return this.#assignments.entries.get(name)?.isMoving === true;
   }
 
-  release(actor: Principal, names: readonly string[]): DeviceOutcomes {
+  removedFrom(name: string): string | undefined {
+    const { removal } = this.#assignments.entries.get(name) ?? {};
+    const historyStartMs = this.#parts.former.get(name)?.historyStartMs ?? 0;
+    return removal !== undefined && removal.atMs >= historyStartMs ? removal.customer : undefined;
+  }
+
+  formerTimeOf(name: string): { readonly fromMs: number; readonly untilMs: number } | undefined {
+    const entry = this.#assignments.entries.get(name);
+    if (entry?.firstAtMs === undefined || entry.formerUntilMs === undefined) return undefined;
+    return { fromMs: entry.firstAtMs, untilMs: entry.formerUntilMs };
+  }
+
+  release(actor: Principal, names: readonly string[], endsHistory = false): DeviceOutcomes {
     return this.#change(actor, names, (name) => {
-      const customer = this.of(name);
-      if (customer === undefined) return 'unchanged';
+      const customer = this.of(name) ?? this.removedFrom(name);
+      // Only a device that has had a customer has an entry.
+      if (customer === undefined && !(endsHistory && this.#assignments.entries.has(name))) return 'unchanged';
+      const state = {
+        ...((customer !== undefined || this.isMoving(name)) && { isMoving: true as const }),
+        ...(endsHistory && { formerUntilMs: Math.floor(this.#parts.clock.now()) }),
+      };
       return {
-        alongside: () => [this.#assignments.put(name, { isMoving: true })],
+        alongside: () => [this.#assignments.put(name, state)],
         action: 'device-released',
-        details: { customer },
+        details: { customer: customer ?? null },
       };
     });
   }

@@ -177,11 +177,12 @@ export class HubDeviceLogins implements DeviceLogins {
       if (typeof found === 'string' && !(found === 'not-found' && force)) return found;
       const hasDenyRules =
         hasExternalLogins() || (typeof found !== 'string' && found.entry.passwordHash === undefined);
+      const removedAtMs = this.#nowMs();
       return {
-        entry: { source: 'runtime', tokens: [], removedAtMs: this.#nowMs(), hasDenyRules },
+        entry: { source: 'runtime', tokens: [], removedAtMs, hasDenyRules },
         alongside: () => [
           ...generations.deletion(name),
-          ...assignments.removal(name),
+          ...assignments.removal(name, removedAtMs),
           ...(hasDenyRules ? denyRuleWrites(name, 'put') : []),
         ],
         action: 'user-removed',
@@ -289,19 +290,21 @@ export class HubDeviceLogins implements DeviceLogins {
     { name, password, oldPassword }: DeviceReadmission,
     { removedSinceMs, oldPasswordUntilMs }: ReadmissionOptions,
   ): Promise<Decision> {
-    const { stored, generations, passwordChanges } = this.#parts;
+    const { stored, generations, passwordChanges, assignments } = this.#parts;
     const passwords = [oldPassword, password].filter((each) => each !== undefined);
     const hasOnlyOld = password === undefined && oldPassword !== undefined;
     if (deviceNameProblem(name) !== undefined || !passwords.every(isValidPassword) || hasOnlyOld)
       return 'invalid';
     const found = this.#find(name);
     const { removedAtMs, hasDenyRules } = stored.entries.get(name) ?? {};
+    const customer = assignments.takenBy(name, removedAtMs);
     let entry: StoredUser;
     if (typeof found === 'string') {
       const isGone = found === 'removed' || found === 'not-found';
       if (!isGone || removedSinceMs === undefined || (removedAtMs ?? removedSinceMs) < removedSinceMs)
         return found;
-      const addedAtMs = this.settings().marksDevices ? this.#nowMs() : undefined;
+      // Only a marked device can have had a customer.
+      const addedAtMs = this.settings().marksDevices || customer !== undefined ? this.#nowMs() : undefined;
       entry = { source: 'runtime', tokens: [], addedAtMs };
     } else {
       const outcome = await this.#check(actor, { name, password });
@@ -323,9 +326,15 @@ export class HubDeviceLogins implements DeviceLogins {
       alongside: () => [
         ...(found === 'not-found' && generations.isDeclared(name) ? generations.deletion(name) : []),
         ...(hasDenyRules ? denyRuleWrites(name, 'delete') : []),
+        ...(customer === undefined ? [] : [assignments.put(name, { customer })]),
       ],
       action: 'device-readmitted',
-      details: { wasRemoved: found === 'removed', hasOldPassword: newer !== undefined, oldPasswordUntilMs },
+      details: {
+        wasRemoved: found === 'removed',
+        customer,
+        hasOldPassword: newer !== undefined,
+        oldPasswordUntilMs,
+      },
     };
   }
 

@@ -119,7 +119,7 @@ export class LeaseSender implements LeaseOwner {
   #sendRecord(lease: Lease, source: LogSource): void {
     const { reader, session, filter, mayJoin } = this.#options;
     const match = reader.match(source);
-    if (!session.mayRead(match.topic, source.partition.topic) || !mayJoin(session.principal)) {
+    if (!session.mayRead(match.topic, source.partition.topic, reader.stamp) || !mayJoin(session.principal)) {
       this.#return(lease);
       return;
     }

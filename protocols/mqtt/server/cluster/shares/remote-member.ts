@@ -46,9 +46,9 @@ export class RemoteMember implements GroupMember {
     return this.#leases.size < this.options.credit;
   }
 
-  mayRead(mqttTopic: string, kafkaTopic: string | undefined): boolean {
+  mayRead(mqttTopic: string, kafkaTopic: string | undefined, stamp?: number): boolean {
     const { access } = this.options.hub;
-    return !access.enforced || access.allowsMqtt(this.principal, 'read', mqttTopic, kafkaTopic);
+    return !access.enforced || access.allowsMqtt(this.principal, 'read', mqttTopic, kafkaTopic, stamp);
   }
 
   /** `$SYS` messages have no log position, so they cannot be lent. */
