@@ -46,6 +46,8 @@ export interface RecordMessage extends Readonly<MessageProperties> {
   readonly rule: number;
   readonly delivers: boolean;
   readonly expired: boolean;
+  /** Time until the message expires; Infinity if it does not. */
+  readonly remainingMs: number;
   readonly qos: number;
   readonly retain: boolean;
 }

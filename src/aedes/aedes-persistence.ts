@@ -1,19 +1,16 @@
 // Implements the asynchronous aedes-persistence interface on the hub's store.
 import { Readable } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
+import { matchesFilter } from '../../protocols/mapping/topic-filter.ts';
 import type { StateRecord } from '../../protocols/port/index.ts';
-import {
-  type AedesState,
-  AedesStoreError,
-  type PacketPosition,
-  type QueuedSubscription,
-} from './aedes-state.ts';
-import { type Connection, getConnectionState } from './connections.ts';
+import { type AedesState, AedesStoreError, type QueuedSubscription } from './aedes-state.ts';
+import { type Connection, getConnectionState, isConnectedClient } from './connections.ts';
 import { Deliveries, type Origin } from './deliveries.ts';
 import { FilterTree } from './filter-tree.ts';
 import type { QueueEntry } from './outgoing-queue.ts';
 import { type AedesPacket, copyForQueue, encodePacket, withMessageId } from './packets.ts';
 import { PublishPipeline, type Receipt } from './publish-pipeline.ts';
+import { SessionExpiries } from './session-expiries.ts';
 import {
   type AedesSubscription,
   KIND,
@@ -48,6 +45,9 @@ export class LogPersistence {
   readonly #onSetup: PersistenceOptions['onSetup'];
   readonly #deliveries: Deliveries;
   readonly #pipeline: PublishPipeline;
+  readonly #expiries: SessionExpiries;
+  /** The last retained message of each topic that is being written. */
+  readonly #pendingRetained = new Map<string, AedesPacket>();
   /** QoS 2 publishes that are being stored, by client and packet identifier. */
   readonly #pendingReceipts = new Map<string, Map<number, Promise<void>>>();
   /** Queue entries whose deletion has begun. */
@@ -62,6 +62,7 @@ export class LogPersistence {
     this.#deliveries = deliveries ?? new Deliveries();
     this.#pipeline = pipeline ?? new PublishPipeline();
     this.#onSetup = onSetup;
+    this.#expiries = new SessionExpiries(state, (id) => this.#deleteSession(id));
   }
 
   get broker(): AedesBroker | undefined {
@@ -70,6 +71,7 @@ export class LogPersistence {
 
   async setup(broker: AedesBroker): Promise<void> {
     this.#broker = broker;
+    await this.#expiries.attach(broker);
     await this.#onSetup?.(broker);
   }
 
@@ -82,7 +84,12 @@ export class LogPersistence {
   async storeRetained(packet: AedesPacket): Promise<void> {
     const { topic = '', payload } = packet;
     const value = payload === undefined || payload.length === 0 ? null : encodePacket(packet);
-    const write = () => this.#state.write(topic, [{ key: retainedKey(topic), value }]);
+    const write = () => {
+      this.#pendingRetained.set(topic, packet);
+      return this.#state.write(topic, [{ key: retainedKey(topic), value }]).finally(() => {
+        if (this.#pendingRetained.get(topic) === packet) this.#pendingRetained.delete(topic);
+      });
+    };
     if (!this.#pipeline.deferWrite(packet, write)) await write();
   }
 
@@ -94,7 +101,19 @@ export class LogPersistence {
   createRetainedStreamCombi(patterns: readonly string[]): Readable {
     const tree = new FilterTree<string>();
     for (const pattern of patterns) tree.add(pattern, pattern);
-    return Readable.from(this.#readPackets(retainedMatching(this.#state.retained, tree)));
+    return Readable.from(this.#readRetained(tree));
+  }
+
+  /** Deletes expired messages itself, because aedes would also delete a newer one that is being written. */
+  async *#readRetained(filters: FilterTree<string>) {
+    const { retained, logFailure } = this.#state;
+    for (const [topic, position] of retained) {
+      const packet = filters.match(topic).length > 0 ? await this.#state.read(position) : undefined;
+      if (packet === undefined) continue;
+      if ((packet.messageExpiry ?? Number.POSITIVE_INFINITY) > Date.now()) yield packet;
+      else if (retained.get(topic) === position && !this.#pendingRetained.has(topic))
+        this.storeRetained({ topic }).catch(logFailure);
+    }
   }
 
   /** Skips subscriptions that are already stored with the same options. */
@@ -114,14 +133,38 @@ export class LogPersistence {
     await this.#writeSubscriptions(id, new Map(removed.map((topic) => [topic, null])));
   }
 
-  async cleanSubscriptions({ id }: AedesClient): Promise<void> {
-    await this.#writeSubscriptions(
+  /** aedes calls this with its client when a session ends, by expiry or by a clean start. */
+  cleanSubscriptions(client: AedesClient): Promise<void> {
+    if (!isConnectedClient(client)) return this.#deleteSubscriptions(client.id);
+    return this.#logIfClosed(client, this.#expiries.end(client.id));
+  }
+
+  #deleteSubscriptions(id: string): Promise<void> {
+    return this.#writeSubscriptions(
       id,
       new Map([...this.#subscribedFilters(id)].map((topic) => [topic, null])),
     );
   }
 
+  /** Begins all writes at once. aedes would delete one message per flush, and the next session could get the others. */
+  #deleteSession(id: string): Promise<unknown> {
+    const queue = this.#state.outgoing.get(id);
+    for (const entry of queue?.entries() ?? []) this.#acknowledgedEntries.add(entry);
+    const deletions = (queue?.numbers() ?? []).map((number) => this.#deleteOutgoing(id, number));
+    return Promise.all([...deletions, this.#deleteIncoming(id), this.#deleteSubscriptions(id)]);
+  }
+
+  #deleteOutgoing(id: string, number: number): Promise<void> {
+    return this.#state.write(id, [{ key: messageKey(KIND.OUTGOING, id, number), value: null }]);
+  }
+
+  /** A failure can only be reported to a client that is still connected. */
+  #logIfClosed(client: AedesClient, write: Promise<void>): Promise<void> {
+    return isConnectedClient(client) && client.closed ? write.catch(this.#state.logFailure) : write;
+  }
+
   async subscriptionsByClient({ id }: AedesClient): Promise<AedesSubscription[]> {
+    if (this.#expiries.hasExpired(id)) await this.#expiries.end(id);
     return [...(this.#state.subscriptions.get(id)?.values() ?? [])].map((subscription) => ({
       ...subscription,
     }));
@@ -189,8 +232,10 @@ export class LogPersistence {
     if (subscriptions.length === 0) return;
     const clientIds = [...new Set(subscriptions.map(({ clientId }) => clientId))];
     const queued = copyForQueue(packet);
-    const write = (origin?: Origin) => this.#enqueue(clientIds, { ...queued, ...origin });
-    if (!this.#pipeline.deferWrite(packet, write)) await write();
+    // A session can end during the append.
+    const hasSession = (id: string) => this.#state.subscriptions.has(id) && !this.#expiries.hasExpired(id);
+    const write = (origin: Origin) => this.#enqueue(clientIds.filter(hasSession), { ...queued, ...origin });
+    if (!this.#pipeline.deferWrite(packet, write)) await this.#enqueue(clientIds, queued);
   }
 
   async #enqueue(clientIds: readonly string[], packet: AedesPacket): Promise<void> {
@@ -198,11 +243,12 @@ export class LogPersistence {
     await Promise.all(
       clientIds.map(async (clientId) => {
         const queue = this.#state.getOrCreateQueue(clientId);
-        const key = messageKey(KIND.OUTGOING, clientId, queue.reserveNumber());
+        const number = queue.reserveNumber();
+        const key = messageKey(KIND.OUTGOING, clientId, number);
         try {
           await this.#state.write(clientId, [{ key, value }]);
         } finally {
-          queue.endReservation();
+          queue.endReservation(number);
           this.#state.releaseQueue(clientId);
         }
       }),
@@ -264,21 +310,17 @@ export class LogPersistence {
     await this.#state.write(id, [{ key, value: encodePacket(packet) }]);
   }
 
-  /**
-   * Removes and returns an acknowledged message. aedes also calls this without a packet identifier when it skips a
-   * duplicate from overlapping subscriptions; such a duplicate has no queue entry.
-   */
-  async outgoingClearMessageId(
-    { id }: AedesClient,
-    packet: Pick<AedesPacket, 'messageId'>,
-  ): Promise<AedesPacket | undefined> {
-    const { messageId } = packet;
-    const entry = messageId === undefined ? undefined : this.#state.outgoing.get(id)?.findById(messageId);
+  /** Removes and returns a message. One that has never been sent has no packet identifier. */
+  async outgoingClearMessageId({ id }: AedesClient, packet: AedesPacket): Promise<AedesPacket | undefined> {
+    const { messageId, brokerId, brokerCounter } = packet;
+    const queue = this.#state.outgoing.get(id);
+    const entry =
+      messageId === undefined ? queue?.findByOrigin({ brokerId, brokerCounter }) : queue?.findById(messageId);
     if (entry === undefined) return undefined;
     this.#acknowledgedEntries.add(entry);
     try {
       const stored = await this.#state.read(entry);
-      await this.#state.write(id, [{ key: messageKey(KIND.OUTGOING, id, entry.number), value: null }]);
+      await this.#deleteOutgoing(id, entry.number);
       return stored && withMessageId(stored, entry.messageId);
     } catch (error) {
       this.#acknowledgedEntries.delete(entry);
@@ -288,7 +330,8 @@ export class LogPersistence {
 
   /** Streams the client's queue. When a session resumes, messages that will be delivered live are omitted. */
   outgoingStream(client: AedesClient): Readable {
-    const entries = this.#state.outgoing.get(client.id)?.entries() ?? [];
+    const all = this.#state.outgoing.get(client.id)?.entries() ?? [];
+    const entries = all.filter((entry) => !this.#acknowledgedEntries.has(entry));
     const connection = getConnectionState(client);
     if (!connection?.client.connecting || connection.client.clean)
       return Readable.from(this.#readPackets(entries));
@@ -304,8 +347,17 @@ export class LogPersistence {
       if (entry === undefined || claimed.has(entry.number) || this.#acknowledgedEntries.has(entry)) continue;
       // Sequence numbers restart when a queue empties, so this entry may be a newer message.
       if (entry.messageId === undefined && entry !== queued) continue;
-      yield* this.#readPackets([entry]);
+      for await (const packet of this.#readPackets([entry]))
+        yield client.version === 5 ? this.#withSubscriptionIdentifier(client.id, packet) : packet;
     }
+  }
+
+  /** aedes adds the identifier only to live and retained messages [MQTT-3.3.4-3]. */
+  #withSubscriptionIdentifier(id: string, packet: AedesPacket): AedesPacket {
+    for (const { topic, subscriptionIdentifier } of this.#state.subscriptions.get(id)?.values() ?? [])
+      if (subscriptionIdentifier && packet.topic !== undefined && matchesFilter(topic, packet.topic))
+        return { ...packet, properties: { ...packet.properties, subscriptionIdentifier } };
+    return packet;
   }
 
   async incomingStorePacket(client: AedesClient, packet: AedesPacket): Promise<void> {
@@ -319,10 +371,7 @@ export class LogPersistence {
 
   #beginReceipt(id: string, messageId: number, write: () => Promise<void>): Receipt {
     const pendingReceipts = this.#pendingReceipts.get(id) ?? new Map<number, Promise<void>>();
-    let onSettled: () => void;
-    const settled = new Promise<void>((resolve) => {
-      onSettled = resolve;
-    });
+    const { promise: settled, resolve: onSettled } = Promise.withResolvers<void>();
     this.#pendingReceipts.set(id, pendingReceipts.set(messageId, settled));
     const isSameSession = (): boolean => this.#pendingReceipts.get(id) === pendingReceipts;
     return {
@@ -339,10 +388,13 @@ export class LogPersistence {
 
   async incomingGetPacket(
     { id }: AedesClient,
-    { messageId = -1 }: Pick<AedesPacket, 'messageId'>,
+    { cmd, messageId = -1 }: Pick<AedesPacket, 'cmd' | 'messageId'>,
   ): Promise<AedesPacket> {
+    const pendingReceipt = this.#pendingReceipts.get(id)?.get(messageId);
+    // Without a packet, aedes only asks whether the identifier is in use. CONNACK waits for that answer.
+    if (pendingReceipt !== undefined && cmd === undefined) return { messageId };
     // A resend is a duplicate only if the first attempt succeeds.
-    await this.#pendingReceipts.get(id)?.get(messageId);
+    await pendingReceipt;
     const position = this.#state.incoming.get(id)?.get(messageId);
     const packet = position && (await this.#state.read(position));
     if (packet === undefined) throw new AedesStoreError('no-such-packet', 'no such packet');
@@ -360,7 +412,11 @@ export class LogPersistence {
     await this.#state.write(id, [{ key: messageKey(KIND.INCOMING, id, messageId), value: null }]);
   }
 
-  async cleanIncoming({ id }: AedesClient): Promise<void> {
+  cleanIncoming(client: AedesClient): Promise<void> {
+    return this.#logIfClosed(client, this.#deleteIncoming(client.id));
+  }
+
+  async #deleteIncoming(id: string): Promise<void> {
     const records: StateRecord[] = [];
     const storedIds = this.#state.incoming.get(id)?.keys() ?? [];
     const pendingReceipts = this.#pendingReceipts.get(id)?.keys() ?? [];
@@ -384,28 +440,22 @@ export class LogPersistence {
 
   async delWill({ id }: AedesClient): Promise<AedesPacket | undefined> {
     const will = this.#state.wills.get(id);
-    if (will !== undefined) await this.#state.write(id, [{ key: willKey(id), value: null }]);
+    if (will !== undefined)
+      await this.#state.write(id, [{ key: willKey(id), value: null }]).catch(this.#state.logFailure);
     return will;
   }
 
-  /** Streams the wills of brokers that are not listed in `brokers`. */
+  /** Streams the wills of brokers that are not listed in `brokers`, once their delay has passed. */
   streamWill(brokers: Readonly<Record<string, unknown>> = {}): Readable {
     const isAlive = ({ brokerId }: AedesPacket): boolean => Boolean(brokers[brokerId ?? '']);
-    return Readable.from([...this.#state.wills.values()].filter((will) => !isAlive(will)));
+    const wills = [...this.#state.wills.values()];
+    return Readable.from(wills.filter((will) => !isAlive(will) && !this.#expiries.isDelayed(will)));
   }
 
-  async *#readPackets(positions: Iterable<PacketPosition & { readonly messageId?: number | undefined }>) {
-    for (const position of positions) {
-      const packet = await this.#state.read(position);
-      if (packet === undefined) continue;
-      yield 'messageId' in position ? withMessageId(packet, position.messageId) : packet;
+  async *#readPackets(entries: readonly QueueEntry[]) {
+    for (const entry of entries) {
+      const packet = await this.#state.read(entry);
+      if (packet !== undefined) yield withMessageId(packet, entry.messageId);
     }
   }
-}
-
-function* retainedMatching(
-  retained: ReadonlyMap<string, PacketPosition>,
-  tree: FilterTree<string>,
-): Generator<PacketPosition> {
-  for (const [topic, position] of retained) if (tree.match(topic).length > 0) yield position;
 }

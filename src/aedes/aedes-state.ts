@@ -9,6 +9,7 @@ import {
   type AedesSubscription,
   type ClientKey,
   decodeOffset,
+  type Expiry,
   KIND,
   readClientKey,
   readKeyNumber,
@@ -55,14 +56,21 @@ export class AedesState {
   /** Received QoS 2 messages that await PUBREL, by client ID and then by packet identifier. */
   readonly incoming = new Map<string, Map<number, PacketPosition>>();
   readonly wills = new Map<string, AedesPacket>();
+  /** Only loaded here. Afterwards, session-expiries.ts changes it before each write. */
+  readonly expiries = new Map<string, Expiry>();
   /** See log-offsets.ts. */
   readonly offsets = new Map<string, number>();
   readonly #legacySubscriptions = new LegacySubscriptions();
   #table: StateTable | undefined;
+  readonly hub: Hub;
+
+  private constructor(hub: Hub) {
+    this.hub = hub;
+  }
 
   /** Loads the state from an internal topic. */
   static async open(hub: Hub, topic: string): Promise<AedesState> {
-    const state = new AedesState();
+    const state = new AedesState(hub);
     state.#table = await hub.stateTable({
       topic,
       apply: (partition, key, value, offset) => state.#apply(partition, key, value, offset),
@@ -78,6 +86,9 @@ export class AedesState {
     if (rejection !== undefined) throw new AedesStoreError(rejection.refused, rejection.message);
   }
 
+  /** For writes whose failure aedes would turn into an uncaught error. */
+  readonly logFailure = (error: unknown): void => this.hub.log.error('aedes-session-unsaved', { error });
+
   /** Returns undefined if the record no longer exists. */
   async read({ partition, offset }: PacketPosition): Promise<AedesPacket | undefined> {
     const record = await this.#openTable.read(partition, offset);
@@ -90,11 +101,7 @@ export class AedesState {
   }
 
   getOrCreateQueue(clientId: string): OutgoingQueue {
-    const existing = this.outgoing.get(clientId);
-    if (existing !== undefined) return existing;
-    const queue = new OutgoingQueue();
-    this.outgoing.set(clientId, queue);
-    return queue;
+    return this.outgoing.getOrInsertComputed(clientId, () => new OutgoingQueue());
   }
 
   get #openTable(): StateTable {
@@ -123,6 +130,13 @@ export class AedesState {
         const { clientId } = readClientKey(key);
         if (value === null) this.wills.delete(clientId);
         else this.wills.set(clientId, decodePacket(value));
+        return;
+      }
+      case KIND.EXPIRY: {
+        if (this.#table !== undefined) return;
+        const { clientId } = readClientKey(key);
+        if (value === null) this.expiries.delete(clientId);
+        else this.expiries.set(clientId, JSON.parse(value.toString('utf8')) as Expiry);
         return;
       }
       case KIND.INCOMING:

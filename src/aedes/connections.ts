@@ -8,6 +8,10 @@ export interface ConnectedClient extends EventEmitter {
   readonly id: string;
   readonly conn: EventEmitter;
   readonly clean: boolean;
+  /** The protocol level, which is 5 for MQTT 5. */
+  readonly version: number;
+  /** In seconds. */
+  readonly sessionExpiryInterval: number;
   /** True until the queue has been replayed. */
   readonly connecting: boolean;
   readonly closed: boolean;
@@ -46,6 +50,6 @@ export function getConnectionState(client: { readonly id: string }): Connection 
   return connection;
 }
 
-function isConnectedClient(client: object): client is ConnectedClient {
+export function isConnectedClient(client: object): client is ConnectedClient {
   return 'conn' in client && 'connecting' in client && 'once' in client;
 }

@@ -18,21 +18,26 @@ export class OutgoingQueue {
   #entries: QueueEntry[] = [];
   #lastNumber = 0;
   /** Reserved numbers whose writes have not finished. */
-  #reservationCount = 0;
+  readonly #reserved = new Set<number>();
 
   get isIdle(): boolean {
-    return this.#entries.length === 0 && this.#reservationCount === 0;
+    return this.#entries.length === 0 && this.#reserved.size === 0;
   }
 
   /** Reserves the next sequence number. The caller must then call {@link endReservation}. */
   reserveNumber(): number {
-    this.#reservationCount++;
-    return ++this.#lastNumber;
+    this.#reserved.add(++this.#lastNumber);
+    return this.#lastNumber;
   }
 
   /** Ends a reservation, whether its write succeeded or failed. */
-  endReservation(): void {
-    this.#reservationCount--;
+  endReservation(number: number): void {
+    this.#reserved.delete(number);
+  }
+
+  /** The numbers of all entries, including those that are being written. */
+  numbers(): readonly number[] {
+    return [...this.#entries.map(({ number }) => number), ...this.#reserved];
   }
 
   set(entry: QueueEntry): void {

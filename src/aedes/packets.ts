@@ -28,6 +28,8 @@ export interface PacketProperties {
   responseTopic?: string;
   correlationData?: Buffer;
   userProperties?: Record<string, string | string[]>;
+  subscriptionIdentifier?: number;
+  willDelayInterval?: number;
 }
 
 const VERSION = 1;
@@ -85,8 +87,9 @@ export function withMessageId(packet: AedesPacket, messageId: number | undefined
   return packet;
 }
 
-function reviveBytes(_key: string, value: unknown): unknown {
-  return isBufferJson(value) ? Buffer.from(value.data) : value;
+/** User properties named `type` and `data` can look like a Buffer. */
+function reviveBytes(key: string, value: unknown): unknown {
+  return key !== 'userProperties' && isBufferJson(value) ? Buffer.from(value.data) : value;
 }
 
 /** Recognizes the output of Buffer.toJSON. */

@@ -94,9 +94,9 @@ export class PublishPipeline {
       const stages = skipsLog(packet) ? unloggedStages : loggedStages;
       const pendingPublish = this.#begin(key, stages, receipt, onStored);
       try {
-        publish(packet, sender, function (this: unknown, error) {
+        publish(packet, sender, function (this: unknown, ...results) {
           pendingPublish.finish();
-          callback?.call(this, error);
+          callback?.apply(this, results);
         });
       } catch (error) {
         pendingPublish.finish();
@@ -163,10 +163,7 @@ export class PublishPipeline {
     const origin = { brokerId: this.#brokerId, brokerCounter: ++this.#counter };
     const sameKeyPublishes = this.#pendingPublishes.get(key) ?? [];
     let emission: Emission | undefined;
-    let onCollected: () => void;
-    const collected = new Promise<void>((resolve) => {
-      onCollected = resolve;
-    });
+    const { promise: collected, resolve: onCollected } = Promise.withResolvers<void>();
     const pendingPublish: PendingPublish = {
       writes: [],
       finish: (result) => {

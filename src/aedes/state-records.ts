@@ -3,6 +3,7 @@
 //
 //   f  subscription (JSON); suffix: the filter
 //   w  will; no suffix
+//   e  expiry of an MQTT 5 session (JSON); no suffix
 //   i  incoming QoS 2 message awaiting PUBREL; suffix: the packet identifier (2 bytes)
 //   o  queued or in-flight outgoing message; suffix: the sequence number (6 bytes)
 //   s  legacy subscription list, or one subscription with its filter as suffix; migrated to `f` on open
@@ -13,6 +14,7 @@ export const KIND = {
   SUBSCRIPTION: 0x66,
   LEGACY_SUBSCRIPTIONS: 0x73,
   WILL: 0x77,
+  EXPIRY: 0x65,
   INCOMING: 0x69,
   OUTGOING: 0x6f,
   RETAINED: 0x72,
@@ -45,6 +47,10 @@ export function decodeOffset(value: Buffer): number {
 
 export function willKey(clientId: string): Buffer {
   return clientKey(KIND.WILL, clientId, EMPTY);
+}
+
+export function expiryKey(clientId: string): Buffer {
+  return clientKey(KIND.EXPIRY, clientId, EMPTY);
 }
 
 export function subscriptionKey(clientId: string, filter: string): Buffer {
@@ -89,6 +95,13 @@ export function readKeyNumber({ suffix }: ClientKey): number {
 /** The text after the kind byte of a retained message or an offset. */
 export function readKeyText(key: Buffer): string {
   return key.toString('utf8', 1);
+}
+
+export interface Expiry {
+  /** The Session Expiry Interval. */
+  readonly seconds: number;
+  /** The hub's time at the end of the last connection. Absent while the client is connected. */
+  readonly sinceMs?: number;
 }
 
 export interface AedesSubscription {

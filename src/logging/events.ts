@@ -247,6 +247,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'aedes-message-failed': 'An aedes broker failed to process a message from the log.',
     'aedes-offsets-unsaved':
       'An aedes broker could not store its position in the log. A restart may repeat messages.',
+    'aedes-session-unsaved':
+      'An aedes broker could not store an expiry, or delete an ended session, a will or an expired message. A restart may bring it back.',
     'config-refused': 'A reload failed. Nothing changed except any keys listed as applied.',
     'config-reloaded':
       'The configuration was reloaded. Lists the applied keys and those that need a restart.',

@@ -48,6 +48,19 @@ await polylog.produce('plant', { value: 1 }).catch((error) => console.log(error 
 await polylog.close();
 `;
 
+const AEDES_APPLICATION = `
+import { Aedes } from 'aedes';
+import { startPolylog } from 'polylog';
+import { openAedesStore } from 'polylog/aedes';
+
+const polylog = await startPolylog({ config: { server: { data_dir: 'aedes' } } });
+const aedes = await Aedes.createBroker(await openAedesStore(polylog));
+aedes.publish({ topic: 'yard/gate', payload: 'open', qos: 1 }, async (error) => {
+  console.log(error ?? parseInt(aedes.version), (await polylog.offsets('yard'))[0].logEnd);
+  aedes.close(() => polylog.close());
+});
+`;
+
 export const packageCases: readonly InteropCase[] = [
   installCase('a tarball packed in an unbuilt clone', pack),
   installCase('a git URL', async (clone) => `git+${pathToFileURL(clone)}`),
@@ -55,7 +68,7 @@ export const packageCases: readonly InteropCase[] = [
 
 function installCase(source: string, specifierOf: (clone: string) => Promise<string>): InteropCase {
   return {
-    name: `npm install from ${source}: the command bridges Kafka to MQTT, and the library type-checks and runs`,
+    name: `npm install from ${source}: the command bridges Kafka to MQTT, and the library type-checks and runs, also beside aedes`,
     needs: [],
     timeoutMs: 3 * INSTALL_MS,
     async run() {
@@ -70,6 +83,7 @@ function installCase(source: string, specifierOf: (clone: string) => Promise<str
         await checkCommand(project);
         await checkSystemdUnit(project);
         await checkLibrary(project);
+        await checkAedes(project);
       } finally {
         directory.remove();
       }
@@ -202,4 +216,13 @@ async function checkLibrary(workingDirectory: string): Promise<void> {
     `${await run(process.execPath, ['application.js'], { workingDirectory })}`,
     'plant/1\nb\n2 function\ntrue\n',
   );
+}
+
+/** Installs each supported major version of aedes in turn, on the same data. */
+async function checkAedes(workingDirectory: string): Promise<void> {
+  writeFileSync(join(workingDirectory, 'broker.js'), AEDES_APPLICATION);
+  for (const [index, major] of [1, 2].entries()) {
+    await npm(workingDirectory, 'install', '--strict-peer-deps', `aedes@${major}`);
+    equal(`${await run(process.execPath, ['broker.js'], { workingDirectory })}`, `${major} ${index + 1}\n`);
+  }
 }

@@ -24,13 +24,15 @@ export function createRecordReader({ hub, mappings }: Context): MqttRecordReader
       message.read(cursor, Buffer.from(topic), undefined, mapping.qos as QoS);
       message.buildProperties(cursor);
       message.selectProperties(mappings.settings.portableMessages);
+      const remainingMs = message.remainingMs - messageAgeMs(hub.clock, message.receivedAtMs);
       return {
         ...mapping,
         ...decodeProperties(message.properties.subarray(0, message.propertiesLength)),
         topic,
         qos: message.qos,
         retain: message.retain && !ignoresRetain,
-        expired: message.remainingMs <= messageAgeMs(hub.clock, message.receivedAtMs),
+        expired: remainingMs <= 0,
+        remainingMs,
       };
     },
   };

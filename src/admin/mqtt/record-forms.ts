@@ -85,7 +85,7 @@ function mqttForm(
   cursor: RecordCursor,
   { topic, partition }: Partition,
 ) {
-  const message = records.messageOf(cursor, topic, partition);
+  const { remainingMs: _, ...message } = records.messageOf(cursor, topic, partition);
   const rule = mappings.list()[message.rule];
   return {
     ...message,

@@ -172,13 +172,6 @@ export const AEDES: readonly Exception[] = [
     reason: 'sends PUBREL for messages that it should have downgraded from QoS 2',
   },
   {
-    scenario: / overlap: /,
-    location: /^\w+ 1 (~\/t|pubrel)$/,
-    peer: /^(nothing|\{"payload":"x","qos":[01],"dup":false,"retain":false(,"identifier":1)?\})$/,
-    hub: /^(\{"identifier":"server-assigned"\}|\{"payload":"x","qos":2,"dup":false,"retain":false,"identifier":1\})$/,
-    reason: 'does not use the highest QoS of the matching filters [MQTT-3.3.5-1]',
-  },
-  {
     scenario: /session: (Session Present|a QoS 2 publish completes)/,
     location: / connack$/,
     translated: (peer) => peer.replace('"sessionPresent":false', '"sessionPresent":true'),
@@ -200,13 +193,6 @@ export const AEDES: readonly Exception[] = [
     location: /^a 2 ~\/t$/,
     translated: (peer) => peer.replace('"retain":true', '"retain":false'),
     reason: 'sets RETAIN on messages queued for an existing subscription [MQTT-3.3.1-9]',
-  },
-  {
-    scenario: /limits: no client identifier and a persistent session/,
-    location: /^a 1 (connack|end)$/,
-    peer: /^(nothing|\{"code":0,.*)$/,
-    hub: /^(end|\{"code":2,.*)$/,
-    reason: 'accepts an empty client identifier with a persistent session [MQTT-3.1.3-8]',
   },
   {
     scenario: /( shared: |retained: .*not for a shared|to the members of a group)/,

@@ -15,22 +15,27 @@ import { type Polylog, startPolylog } from '../../../src/polylog.ts';
 export interface AedesFixture extends Polylog {
   /** Restarts the hub on the same data directory. */
   restart(): Promise<AedesFixture>;
+  stop(): Promise<void>;
   /** Also deletes the data directory. */
   close(): Promise<void>;
 }
 
-export async function openAedesFixture(existing?: string): Promise<AedesFixture> {
+export async function openAedesFixture(
+  existing?: string,
+  listener = [{ name: 'kafka', protocol: 'kafka', bind: '127.0.0.1:0' }],
+): Promise<AedesFixture> {
   const directory = existing ?? (await mkdtemp(path.join(tmpdir(), 'polylog-aedes-')));
   const polylog = await startPolylog({
     config: {
       server: { data_dir: directory },
-      listener: [{ name: 'kafka', protocol: 'kafka', bind: '127.0.0.1:0' }],
+      listener,
       topics: { state_partitions: 1 },
       storage: { flush_messages: 1_000_000 },
     },
   });
   return {
     ...polylog,
+    stop: () => polylog.close(),
     restart: async () => {
       await polylog.close();
       return openAedesFixture(directory);

@@ -1,68 +1,11 @@
 // An aedes application loses no acknowledged message, and no command that arrives while it restarts.
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { createServer } from 'node:net';
-import { Aedes } from 'aedes';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { AedesState } from '../../../src/aedes/aedes-state.ts';
 import { openAedesStore } from '../../../src/aedes/aedes-store.ts';
-import { portOf } from '../../../src/embedded/port.ts';
-import { connect, publish, publishPacket, subscribe } from '../../helpers/mqtt-operations.ts';
-import { copyAsIfKilled, temporaryDirectory } from '../hub/hub-fixture.ts';
-import { openAedesFixture } from './aedes-fixture.ts';
-
-const DISK_FULL = { refused: 'disk-full', message: 'The disk is full' };
-
-async function openHub(directory = temporaryDirectory()) {
-  const polylog = await openAedesFixture(directory);
-  onTestFinished(() => polylog.close());
-  const { hub, messaging } = portOf(polylog);
-  return {
-    ...polylog,
-    hub,
-    publisher: messaging.publisher,
-    stored: () => hub.topics.partition('plant', 0)?.highWatermark ?? 0,
-    command: (value, topic = 'plant') => polylog.produce(topic, { key: `${topic}/valve`, value }),
-    /** Starts a hub on the data that kill -9 would leave now. */
-    kill: () => openHub(copyAsIfKilled(directory)),
-  };
-}
-
-async function startBroker(polylog, options = {}, storeOptions = {}) {
-  const aedes = await Aedes.createBroker({ ...(await openAedesStore(polylog, storeOptions)), ...options });
-  const server = createServer({ noDelay: true }, aedes.handle).listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const stop = async () => {
-    await new Promise((resolve) => aedes.close(resolve));
-    server.close();
-  };
-  onTestFinished(stop);
-  const open = (clientId, clean = false) => connect(server.address().port, { clientId, clean }, 4);
-  return {
-    aedes,
-    stop,
-    connect: open,
-    /** Leaves a persistent session that subscribes to everything. */
-    async addOfflineDevice(clientId = 'device') {
-      const device = await open(clientId);
-      await subscribe(device, 'plant/#', 'yard/#');
-      device.send({ cmd: 'disconnect' });
-      await device.end();
-    },
-    /** Connects, and returns the payloads that arrive before a new message. */
-    async queued(clientId = 'device') {
-      const device = await open(clientId);
-      aedes.publish(publishPacket('plant/end', { payload: 'end' }), () => {});
-      const payloads = [];
-      while (payloads.at(-1) !== 'end') {
-        const { payload, messageId } = await device.expect('publish');
-        device.send({ cmd: 'puback', messageId });
-        payloads.push(`${payload}`);
-      }
-      return payloads.slice(0, -1);
-    },
-  };
-}
+import { publish, publishPacket, subscribe } from '../../helpers/mqtt-operations.ts';
+import { DISK_FULL, interceptStateWrites, openHub, startBroker } from './aedes-application.ts';
 
 const allow = (_client, _packet, done) => setImmediate(done, null);
 
@@ -156,19 +99,33 @@ describe("an application's own hooks", () => {
   });
 });
 
-it('acknowledges and reports a message that can never be stored, so that later ones pass', async () => {
+it.each([1, 2])(
+  'acknowledges and reports a QoS %i message that can never be stored, so that later ones pass',
+  async (qos) => {
+    const polylog = await openHub();
+    await polylog.hub.topics.create({
+      name: 'plant',
+      partitions: 1,
+      replicationFactor: 1,
+      config: { 'max.message.bytes': '1000' },
+    });
+    const broker = await startBroker(polylog);
+    const reported = once(broker.aedes, 'clientError');
+    await publish(await broker.connect('sensor'), 'plant/1', { qos, payload: 'x'.repeat(2000) });
+    expect((await reported)[1]).toMatchObject({ code: 'too-large' });
+    await publish(await broker.connect('sensor'), 'plant/1');
+    expect(polylog.stored()).toBe(1);
+  },
+);
+
+it('does not repeat a stored QoS 2 message whose `published` hook has failed', async () => {
   const polylog = await openHub();
-  await polylog.hub.topics.create({
-    name: 'plant',
-    partitions: 1,
-    replicationFactor: 1,
-    config: { 'max.message.bytes': '1000' },
-  });
-  const broker = await startBroker(polylog);
-  const reported = once(broker.aedes, 'clientError');
-  await publish(await broker.connect('sensor'), 'plant/1', { payload: 'x'.repeat(2000) });
-  expect((await reported)[1]).toMatchObject({ code: 'too-large' });
-  await publish(await broker.connect('sensor'), 'plant/1');
+  const published = (_packet, client, done) => done(client && new Error('hook'));
+  const broker = await startBroker(polylog, { published });
+  await expect(publish(await broker.connect('sensor'), 'plant/1', { qos: 2, messageId: 1 })).rejects.toThrow(
+    'ended',
+  );
+  await publish(await broker.connect('sensor'), 'plant/1', { qos: 2, messageId: 1, dup: true });
   expect(polylog.stored()).toBe(1);
 });
 
@@ -233,16 +190,11 @@ describe('records of other writers', () => {
     await first.addOfflineDevice();
     await first.stop();
     await polylog.command('close');
-    const openTable = polylog.hub.stateTable.bind(polylog.hub);
-    const writes = [];
-    vi.spyOn(polylog.hub, 'stateTable').mockImplementation(async (options) => {
-      const table = await openTable(options);
-      writes.push(vi.spyOn(table, 'write').mockResolvedValue(DISK_FULL));
-      return table;
-    });
+    const disk = interceptStateWrites(polylog);
+    disk.isFull = true;
     const second = await startBroker(polylog);
-    expect(writes[0]).toHaveBeenCalled();
-    writes[0].mockRestore();
+    expect(disk.refusedCount).toBeGreaterThan(0);
+    disk.isFull = false;
     const device = await second.connect('device');
     expect(`${(await device.expect('publish')).payload}`).toBe('close');
   });
