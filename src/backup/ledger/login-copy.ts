@@ -84,9 +84,12 @@ export class LoginCopy implements LedgerPart {
     this.#storedRevision = revision;
     for (const [key, changedAt] of this.#pendingUsers)
       if (changedAt <= revision) this.#pendingUsers.delete(key);
-    // A target may forbid deletions. Pruning reports that.
-    for (const { key } of obsoleteObjects(listed, this.#written!))
-      if (await repository.target.delete(key, repository.signal).catch(() => 'refused')) break;
+    try {
+      for (const { key } of obsoleteObjects(listed, this.#written!))
+        await repository.target.delete(key, repository.signal);
+    } catch {
+      // A target may forbid deletions. Pruning reports that.
+    }
   }
 
   close(): void {

@@ -125,21 +125,22 @@ export function byEra(objects: readonly LoginObject[]): LoginObject[][] {
  * of each that has a predecessor. Another node's objects stay until it has fallen behind by a whole snapshot of this node.
  */
 export function obsoleteObjects(listed: readonly LoginObject[], own: LoginObject): LoginObject[] {
-  const kept = new Set<LoginObject | undefined>();
+  const replaced = listed.findLast(
+    ({ nodeId, isSnapshot, snapshotId }) =>
+      nodeId === own.nodeId && isSnapshot && snapshotId !== own.snapshotId,
+  );
+  const needed = [own];
   for (const [index, objects] of byEra(listed).slice(-ERAS_KEPT).entries()) {
-    if (index > 0) kept.add(objects[0]);
-    kept.add(objects.at(-1));
-    if (objects[0]!.version[0] !== own.version[0]) continue;
-    const replaced = objects.findLast(
-      ({ nodeId, isSnapshot, snapshotId }) =>
-        nodeId === own.nodeId && isSnapshot && snapshotId !== own.snapshotId,
-    );
-    for (const [nodeId, written] of Map.groupBy(objects, (object) => object.nodeId)) {
-      const last = nodeId === own.nodeId ? own : written.at(-1)!;
-      if (compareVersions(last.version, replaced?.version ?? NO_LOGINS) >= 0) kept.add(last);
-    }
+    if (index > 0) needed.push(objects[0]!);
+    if (objects[0]!.version[0] !== own.version[0]) needed.push(objects.at(-1)!);
+    else
+      for (const [nodeId, written] of Map.groupBy(objects, (object) => object.nodeId))
+        if (
+          nodeId !== own.nodeId &&
+          compareVersions(written.at(-1)!.version, replaced?.version ?? NO_LOGINS) >= 0
+        )
+          needed.push(...written);
   }
-  const needed = [...kept].filter((object) => object !== undefined);
   return listed.filter(
     ({ key, isSnapshot, snapshotId }) =>
       !needed.some((object) => object.key === key || (isSnapshot && object.snapshotId === snapshotId)),
