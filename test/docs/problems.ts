@@ -13,7 +13,7 @@ const CONDITIONS: Record<string, string> = {
   'backlog-spared':
     'Records outlast the built-in retention, because a bridge or sink [has not forwarded them](storage.md#backlogs-of-bridges-and-sinks)',
   'backup-at-risk':
-    'Restore points lack records, share a disk with the hub, were damaged, cannot be pruned, or had to start a new [generation](../operations/backup.md#generations)',
+    'The target lacks a [change of access](../operations/backup.md#logins-after-a-restore), or restore points lack records, share a disk with the hub, were damaged, cannot be pruned, or had to start a new [generation](../operations/backup.md#generations)',
   'backup-failing': 'The last attempt to write a [restore point](../operations/backup.md#monitoring) failed',
   'backup-incomplete':
     'The newest restore point [lacks an unavailable partition](../operations/backup.md#incomplete-points)',
