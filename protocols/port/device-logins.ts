@@ -28,6 +28,7 @@ export type DeviceOutcome =
   | 'not-a-device'
   | 'removed'
   | 'has-leftovers'
+  | 'no-room'
   | 'has-history'
   | 'interrupted'
   | 'other-password'

@@ -1,7 +1,12 @@
 // Routes that add, mark and remove devices, and change their passwords, in batches.
 import * as z from 'zod';
 import { reservedNames } from '../../../protocols/mapping/device-templates.ts';
-import type { DeviceLogins, DeviceOutcomes, DevicePassword } from '../../../protocols/port/index.ts';
+import type {
+  DeviceLogins,
+  DeviceOutcomes,
+  DevicePassword,
+  SessionShortage,
+} from '../../../protocols/port/index.ts';
 import { EPOCH_MS_MIN } from '../../../storage/base/time-spec.ts';
 import { GENERATED_LENGTH_MAX } from '../../config/definitions/generated-passwords.ts';
 import { AdminError } from '../http/errors.ts';
@@ -10,7 +15,7 @@ import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireSuccess } from './errors.ts';
-import { addWithLeftovers, type Leftovers } from './reused-names.ts';
+import { addDevices, type Leftovers } from './reused-names.ts';
 
 const DEVICES_MAX = 1000;
 const BODY_BYTES_MAX = 2 * 1024 * 1024;
@@ -68,6 +73,9 @@ const additionSchema = z
     leftovers: z.enum(['delete', 'keep']).optional().meta({
       description:
         "For a removed device's name: `delete` starts with nothing, and `keep` is for the same device. Without it, a name with leftovers is refused.",
+    }),
+    ignoreLimits: z.boolean().optional().meta({
+      description: 'With true, also adds devices whose sessions do not fit. Commands do not wait for those.',
     }),
   })
   .meta({
@@ -147,6 +155,7 @@ const resultsSchema = z
           'not-a-device',
           'removed',
           'has-leftovers',
+          'no-room',
           'has-history',
           'interrupted',
           'other-password',
@@ -161,6 +170,17 @@ const resultsSchema = z
           description:
             "With `has-leftovers`: the earlier device's retained messages, last values and allow rules.",
         }),
+        shortage: z
+          .strictObject({
+            setting: z.enum(['server.memory_limit', 'mqtt.sessions_max']),
+            used: z.number(),
+            needed: z.number(),
+          })
+          .optional()
+          .meta({
+            description:
+              "With `no-room`: the setting must be at least `used`, plus each refused device's `needed`.",
+          }),
         history: z.enum(['records', 'retained', 'delayed', 'unknown']).optional().meta({
           description:
             'With `has-history`: the first kind of message found. `unknown` if the search was incomplete.',
@@ -348,11 +368,14 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
     ...batchRoute('addDevices', 'Create the users of devices. No existing user is changed.', additionSchema),
     handler: async ({ principal: actor, body }) => {
       const refused = new Map<string, Leftovers>();
+      const shortages = new Map<string, SessionShortage>();
       const { results } = await withPasswords(body.devices, (devices) =>
-        addWithLeftovers(target, logins(), {
+        addDevices(target, logins(), {
           actor,
           devices,
           choice: body.leftovers,
+          ignoresLimits: body.ignoreLimits === true,
+          onNoRoom: (name, shortage) => shortages.set(name, shortage),
           onRefused: (name, leftovers) => refused.set(name, leftovers),
         }),
       );
@@ -360,6 +383,7 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
         results: results.map((result) => ({
           ...result,
           leftovers: refused.get(result.name),
+          shortage: shortages.get(result.name),
           deletedAtMs: logins().deletedAtMs(result.name),
         })),
       });

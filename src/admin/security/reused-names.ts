@@ -1,12 +1,14 @@
-// Adds devices, and deals with what an earlier device of the same name has left behind.
+// Adds the devices that fit, and deals with what an earlier device of the same name has left behind.
 import type {
   DeviceLogins,
   DeviceOutcome,
   DevicePassword,
   LeftoverMessages,
   Principal,
+  SessionShortage,
 } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { deviceNameProblem } from '../../config/definitions/user-names.ts';
 import { AdminError } from '../http/errors.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireSuccess } from './errors.ts';
@@ -21,12 +23,36 @@ export interface Addition {
   readonly actor: Principal;
   readonly devices: readonly DevicePassword[];
   readonly choice: 'delete' | 'keep' | undefined;
+  /** Also adds the devices whose sessions do not fit. */
+  readonly ignoresLimits: boolean;
+  onNoRoom(name: string, shortage: SessionShortage): void;
   /** Called for each device that is refused because `choice` is missing. */
   onRefused(name: string, leftovers: Leftovers): void;
 }
 
+/** Refuses the new names whose sessions would not fit, because commands would not wait for them. */
+export async function addDevices(
+  target: AdminTarget,
+  logins: DeviceLogins,
+  addition: Addition,
+): Promise<DeviceOutcome[]> {
+  const { hub, messaging } = target;
+  if (addition.ignoresLimits || messaging === undefined || !logins.settings().marksDevices)
+    return addWithLeftovers(target, logins, addition);
+  const isNew = (name: string) =>
+    deviceNameProblem(name) === undefined &&
+    hub.users.get(name) === undefined &&
+    !hub.users.devices.removed.has(name);
+  const names = addition.devices.map(({ name }) => name);
+  const { refused, release } = messaging.devices.reserve(names.filter(isNew));
+  for (const [name, shortage] of refused) addition.onNoRoom(name, shortage);
+  const devices = addition.devices.filter(({ name }) => !refused.has(name));
+  const outcomes = await addWithLeftovers(target, logins, { ...addition, devices }).finally(release);
+  return names.map((name) => (refused.has(name) ? 'no-room' : outcomes.shift()!));
+}
+
 /** The leftovers are deleted before the user exists, so that a repeat completes an interrupted request. */
-export async function addWithLeftovers(
+async function addWithLeftovers(
   { hub, messaging }: AdminTarget,
   logins: DeviceLogins,
   { actor, devices, choice, onRefused }: Addition,

@@ -15,6 +15,7 @@ import { recordHubRemovals } from './recorded-removals.ts';
 import { type FileOptions, namesWith, printRows, rejectSkipped } from './report.ts';
 import { requestedDevices, shortList, warnOfSpreadsheetChanges } from './requested-names.ts';
 import { restoreDeadlines, restorePasswords, restoreUsers } from './restore-passwords.ts';
+import { shortageAdvice } from './shortage-advice.ts';
 
 export interface AddOptions extends FileOptions {
   readonly host?: string;
@@ -62,7 +63,11 @@ export async function addDevices(
   await file.writePending('add', pendingRows);
   const results = new Map<string, DeviceResults['results'][number]>();
   const leftovers = options.fresh ? 'delete' : options.keep && 'keep';
-  const request = { devices: pendingRows.filter(isDue).map(loginOf), leftovers };
+  const request = {
+    devices: pendingRows.filter(isDue).map(loginOf),
+    leftovers,
+    ignoreLimits: options.restore,
+  };
   const created = await sendDevices(admin, 'add', request, io, {
     onResult: (result) => results.set(result.name, result),
   });
@@ -125,6 +130,7 @@ export async function addDevices(
       changing: `The device has been given a new password, which is not in ${options.out}. ${advice}`,
       'not-found': `The user is in ${options.out}, but not in the hub. If the device was removed, run polylog devices unblock with its name, and add it again for a new password. If the hub was restored from a backup, use --restore`,
       outdated: `The hub deleted this user after it got the password in ${options.out}, so that may be stolen. For a new password, run polylog devices unblock with its name, and add it again. To admit the old one, run polylog devices readmit with --force`,
+      'no-room': shortageAdvice([...results.values()].flatMap(({ shortage }) => shortage ?? [])),
       'has-leftovers': `A removed device had this name, and has left ${describeLeftovers(results.values())}. For another device, add --fresh to start with nothing. For the same device, add --keep`,
     },
     io,

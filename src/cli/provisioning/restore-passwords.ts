@@ -28,8 +28,13 @@ export async function restoreUsers(
   }
   return new Map([
     ...outcomes,
-    ...(await sendDevices(admin, 'add', { devices: unused.map(loginOf) }, io)),
-    ...(await sendDevices(admin, 'add', { devices: reused.map(loginOf), leftovers: 'keep' }, io)),
+    ...(await sendDevices(admin, 'add', { devices: unused.map(loginOf), ignoreLimits: true }, io)),
+    ...(await sendDevices(
+      admin,
+      'add',
+      { devices: reused.map(loginOf), leftovers: 'keep', ignoreLimits: true },
+      io,
+    )),
   ]);
 }
 

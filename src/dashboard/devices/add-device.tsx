@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks';
 import type { DeviceResult, DeviceResults } from '../../admin/security/device-logins.ts';
 import { send } from '../api/client.ts';
-import { plural } from '../format/numbers.ts';
+import { formatBytes, plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Input, Select } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
@@ -20,6 +20,11 @@ const REFUSALS: Readonly<Record<string, string>> = {
   'no-password': EXISTS,
   changing: EXISTS,
 };
+
+function describeShortage({ setting, used, needed }: NonNullable<DeviceResult['shortage']>): string {
+  const value = setting === 'mqtt.sessions_max' ? Math.floor(used + needed) : formatBytes(used + needed);
+  return `The hub has no room for this device's commands. Raise ${setting} above ${value}, and restart the hub.`;
+}
 
 const CHOICES = {
   '': 'Choose…',
@@ -58,6 +63,7 @@ function AddForm({ onClose }: { onClose(): void }) {
     });
     const { outcome } = result!;
     if (outcome === 'has-leftovers') return setLeftovers(result!.leftovers);
+    if (outcome === 'no-room') throw new FieldError('name', describeShortage(result!.shortage!));
     if (outcome !== 'changed')
       throw new FieldError('name', REFUSALS[outcome] ?? `The device was not added: ${outcome}.`);
     setAdded(result);
