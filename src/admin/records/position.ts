@@ -1,18 +1,18 @@
 // Parses and resolves the bounds of a read. The CLI's ranges use the same syntax.
 
 import type { Partition, Visibility } from '../../../protocols/port/index.ts';
-import { offsetBefore } from '../../../protocols/records/lag.ts';
 import { unixTimeInsteadOfOffset } from '../../../protocols/records/offset-or-time.ts';
 import type { InvalidTime } from '../../../storage/base/time-text.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
 
 export type ReadPosition =
   | { readonly kind: 'start' | 'end' }
-  | { readonly kind: 'offset' | 'before-end'; readonly count: number }
+  | { readonly kind: 'offset'; readonly count: number }
+  | { readonly kind: 'before-end'; readonly count: number }
   | { readonly kind: 'time'; readonly timestampMs: number };
 
 export const POSITION_FORMS =
-  'start, end, 100 (an offset), -10 (relative to the end), @-1h, @2026-09-01T00:00:00Z, @1764000000000';
+  'start, end, 100 (an offset), -10 (records before the end), @-1h, @2026-09-01T00:00:00Z, @1764000000000';
 
 const POSITION_HINT = `one of ${POSITION_FORMS}`;
 /** A reader that pages through a very long log asks for offsets just beyond its ends. */
@@ -50,7 +50,7 @@ export function withUnixTime(
 /** Resolves a position to an offset between the log start and `end`, which is the end offset for `upTo`. */
 export async function resolveReadPosition(
   partition: Partition,
-  position: ReadPosition,
+  position: Exclude<ReadPosition, { readonly kind: 'before-end' }>,
   end: number,
   upTo: Visibility,
 ): Promise<number> {
@@ -63,8 +63,6 @@ export async function resolveReadPosition(
       return end;
     case 'offset':
       return clamp(position.count);
-    case 'before-end':
-      return clamp(offsetBefore(partition, end, position.count));
     case 'time': {
       const record = await partition.offsetForTime(position.timestampMs, upTo, 'replay');
       return record === undefined ? end : clamp(record.offset);

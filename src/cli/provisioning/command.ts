@@ -136,6 +136,7 @@ function addEraseCommands(cli: CommandLine, devices: Command): void {
     ['devices erase truck-7', 'devices erase --from returned.txt --yes'],
   )
     .option('--yes', 'erase the messages, and wait until every replica has done so')
+    .option('--partial', "erase the devices' known topics, even if they have messages on others")
     .action(
       adminAction(cli, async (admin, options: EraseOptions, names: string[]) => {
         const { eraseDevices } = await import('./erase-devices.ts');
@@ -180,12 +181,17 @@ function addAssignCommand(cli: CommandLine, devices: Command): void {
         'keepHistory',
       ),
     )
+    .option(
+      '--partial',
+      'with --erase: also if the devices have messages that no erasure reaches and no customer sees',
+    )
     .addOption(
       new Option('--confirm', 'after a restore: confirm that every device has the right customer').conflicts([
         'customer',
         'none',
         'keepHistory',
         'erase',
+        'partial',
         'from',
         'column',
       ]),

@@ -80,6 +80,8 @@ describe.each(MODES)('%s', { timeout: 120_000 }, (mode) => {
       /a message on "alarms".*--partial/,
     );
     expect(await consume(hub, 'plant')).toEqual(['82']);
+    expect(await hub.polylog('devices erase boiler-8 --yes --partial')).toMatchObject({ exitCode: 0 });
+    expect([await consume(hub, 'plant'), await consume(hub, 'alarms')]).toEqual([[], ['hot']]);
   });
 
   test("erases the topics of a rule with {device}, and refuses if they could be someone else's", async () => {
@@ -105,6 +107,10 @@ describe.each(MODES)('%s', { timeout: 120_000 }, (mode) => {
         exitCode: 1,
         err: expect.stringContaining(`The rule for "${filter}"`),
       });
+    expect((await fleet.polylog('devices assign b-1 --customer acme --erase --partial')).err).toContain(
+      'no erasure reaches',
+    );
+    expect(await fleet.polylog('devices erase orders b-1 --yes --partial')).toMatchObject({ exitCode: 0 });
     expect((await fleet.customers())['b-1']).toBe('borg');
     expect([await consume(fleet, 'orders'), await consume(fleet, 'status')]).toEqual([
       ['orders/17'],
@@ -127,6 +133,8 @@ describe.each(MODES)('%s', { timeout: 120_000 }, (mode) => {
     expect(await fleet.polylog('devices erase a-1 --yes')).toMatchObject({ exitCode: 0 });
     expect(await consume(fleet, 'readings -10')).toEqual(['1', '2', '3']);
     expect(await consume(fleet, 'readings -2')).toEqual(['2', '3']);
+    expect(await consume(fleet, 'readings -50')).toEqual(['1', '2', '3']);
+    expect(await consume(fleet, 'readings -0')).toEqual([]);
 
     await send('a-10', ['x', 'y'], 'abort');
     await send('a-10', ['4']);
