@@ -1,9 +1,9 @@
 // Defines the `polylog devices` commands that manage logins.
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import type { DeviceLoginView } from '../../../protocols/port/index.ts';
 import { parseDuration } from '../../../storage/base/time-spec.ts';
 import type { DeviceErasure } from '../../admin/devices/erasure-routes.ts';
+import type { DeviceLogin } from '../../admin/security/device-logins.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { parsePositiveInteger } from '../arguments.ts';
 import { parseHost } from '../init/command.ts';
@@ -256,7 +256,7 @@ function addLoginsCommand(cli: CommandLine, devices: Command): void {
           printItems(
             cli.io,
             options,
-            admin.items<DeviceLoginView>(
+            admin.items<DeviceLogin>(
               `/api/v1/device-logins${queryString({ state: options.state, search: options.search, customer: options.customer })}`,
             ),
             ['DEVICE', 'STATE', 'HASH', 'ADDED', 'OLD-UNTIL', 'REMOVED'],

@@ -233,7 +233,7 @@ it('never scans fewer topics than a pattern matches', async () => {
   );
   const topics = ['a', 'b', 'A', 'ab', 'a/', '/a', 'a/b', 'a/a', 'b/a', 'aa/b', 'a//b', 'a/b/a', '|'];
   let matches = 0;
-  for (const parts of await fc.sample(fc.array(part, { minLength: 1, maxLength: 6 }), 3000)) {
+  for (const parts of await fc.sample(fc.array(part, { minLength: 1, maxLength: 6 }), { numRuns: 3000 })) {
     const value = parts.join('');
     let expected: string[];
     try {

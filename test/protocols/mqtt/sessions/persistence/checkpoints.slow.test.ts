@@ -63,45 +63,46 @@ async function expectQueue({ client, queued }: Device): Promise<void> {
   await ping(client);
 }
 
-it.each((await fc.sample(fc.array(STEP, { minLength: 80, maxLength: 80 }), 12)).map((steps) => ({ steps })))(
-  'delivers exactly the messages of each subscription in history %#',
-  async ({ steps }) => {
-    let broker = await serve();
-    const { hub } = broker;
-    let connect = (clientId: string) => broker.client(5, { clientId, ...PERSISTENT });
-    const devices = ['a', 'b'].map((clientId): Device => ({ clientId, topics: new Set(), queued: [] }));
-    let count = 0;
-    const publish = async (topic: string) => {
-      const value = `${topic}:${count++}`;
-      await hub.produce(topic, { value });
-      for (const { topics, queued } of devices) if (topics.has(topic)) queued.push(value);
-    };
-    const flood = () => Promise.all(Array.from({ length: TOPICS }, (_, index) => publish(`t${index}`)));
-    await flood();
-    for (const { action, topic, ...step } of steps) {
-      const device = devices[step.device]!;
-      if (action === 'publish') await publish(topic);
-      else if (action === 'flood') await flood();
-      else if (action === 'wait') hub.clock.advance(step.device === 0 ? 100 : 65_000);
-      else if (action === 'recreate') {
-        await hub.topics.delete(topic);
-        for (const each of devices) each.queued = each.queued.filter((value) => !value.startsWith(topic));
-      } else if (action === 'crash') {
-        hub.clock.advance(1000);
-        await settle();
-        const reconnect = await crash(broker);
-        broker = { ...broker, frontEnd: reconnect.frontEnd };
-        connect = reconnect;
-        for (const each of devices) each.client = undefined;
-      } else if (action === 'toggle' && device.client !== undefined) {
-        await leave(device.client);
-        device.client = undefined;
-      } else {
-        device.client ??= await connect(device.clientId);
-        await expectQueue(device);
-        if (action === 'subscribe') await subscribe(device.client, ...device.topics.add(topic));
-      }
-      for (const each of devices) await expectQueue(each);
+it.each(
+  (await fc.sample(fc.array(STEP, { minLength: 80, maxLength: 80 }), { numRuns: 12 })).map((steps) => ({
+    steps,
+  })),
+)('delivers exactly the messages of each subscription in history %#', async ({ steps }) => {
+  let broker = await serve();
+  const { hub } = broker;
+  let connect = (clientId: string) => broker.client(5, { clientId, ...PERSISTENT });
+  const devices = ['a', 'b'].map((clientId): Device => ({ clientId, topics: new Set(), queued: [] }));
+  let count = 0;
+  const publish = async (topic: string) => {
+    const value = `${topic}:${count++}`;
+    await hub.produce(topic, { value });
+    for (const { topics, queued } of devices) if (topics.has(topic)) queued.push(value);
+  };
+  const flood = () => Promise.all(Array.from({ length: TOPICS }, (_, index) => publish(`t${index}`)));
+  await flood();
+  for (const { action, topic, ...step } of steps) {
+    const device = devices[step.device]!;
+    if (action === 'publish') await publish(topic);
+    else if (action === 'flood') await flood();
+    else if (action === 'wait') hub.clock.advance(step.device === 0 ? 100 : 65_000);
+    else if (action === 'recreate') {
+      await hub.topics.delete(topic);
+      for (const each of devices) each.queued = each.queued.filter((value) => !value.startsWith(topic));
+    } else if (action === 'crash') {
+      hub.clock.advance(1000);
+      await settle();
+      const reconnect = await crash(broker);
+      broker = { ...broker, frontEnd: reconnect.frontEnd };
+      connect = reconnect;
+      for (const each of devices) each.client = undefined;
+    } else if (action === 'toggle' && device.client !== undefined) {
+      await leave(device.client);
+      device.client = undefined;
+    } else {
+      device.client ??= await connect(device.clientId);
+      await expectQueue(device);
+      if (action === 'subscribe') await subscribe(device.client, ...device.topics.add(topic));
     }
-  },
-);
+    for (const each of devices) await expectQueue(each);
+  }
+});
