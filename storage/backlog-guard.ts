@@ -1,4 +1,5 @@
-// Retention by age can spare the records that a reader still needs. They are the first to go when space is short.
+// Retention by age spares the records that a reader still needs, and those that have expired only by time that the clock
+// has skipped. They are the first to go when space is short.
 import type { LogIdentity } from './base/log-types.ts';
 
 /** A segment that is past its retention. */
@@ -6,6 +7,8 @@ export interface SparedSegment {
   readonly endOffset: number;
   readonly diskBytes: number;
   readonly ageMs: number;
+  /** It has expired only if the clock is right, so only a full disk deletes it. */
+  readonly isUnconfirmed?: boolean;
 }
 
 export interface StoredLog extends LogIdentity {

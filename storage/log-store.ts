@@ -42,6 +42,7 @@ export interface BufferUse {
 }
 
 const LAST_RECORD_READS_MAX = 8;
+const LAST_RECORD_BATCHES_MAX = 64;
 
 export class LogStore {
   readonly identity: NodeIdentity;
@@ -122,7 +123,11 @@ export class LogStore {
     if (previousStopWasClean && guarded?.storedArrivalStamp !== undefined) return;
     const reads = new Semaphore(LAST_RECORD_READS_MAX);
     const records = await Promise.all(
-      Array.from(this.#partitions.opened(), (log) => reads.run(() => readLastRecord(log))),
+      Array.from(this.#partitions.opened(), (log) =>
+        reads
+          .run(() => readLastRecord(log, LAST_RECORD_BATCHES_MAX))
+          .catch(() => ({ timestampMs: 0, stamp: 0 })),
+      ),
     );
     for (const { stamp } of records) arrivals.observe(stamp);
     if (previousStopWasClean || guarded === undefined) return;

@@ -207,6 +207,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       pool,
       removalGuards: new RemovalGuards(),
       backlogs: { guard: options.backlogGuard },
+      retentionCutoff: { stamp: 0 },
       gatheredWrites: new GatheredWrites(pool),
       reads: new Semaphore(FILE_READS_MAX, FILE_READS_BYTES_MAX),
       readAhead: new ReadAheadBudget({

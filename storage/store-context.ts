@@ -72,6 +72,8 @@ export interface StoreContext {
   readonly removalGuards: RemovalGuards;
   /** Without a guard, retention spares nothing. */
   readonly backlogs: { guard: BacklogGuard | undefined };
+  /** Records with a higher arrival stamp age from their arrival. The others keep the age of their timestamps. */
+  readonly retentionCutoff: { stamp: number };
   /** Limits concurrent recovery and index scans, each of which holds a large buffer. */
   readonly scans: Semaphore;
   /** Limits concurrent background metadata writes. */

@@ -121,6 +121,8 @@ export interface Hub extends Security {
   readonly topicIndex: TopicIndex;
   readonly arrivals: Arrivals;
   readonly commandCutoffs: CommandCutoffs;
+  /** Records with a higher arrival stamp age from their arrival. The others keep the age of their timestamps. */
+  readonly retentionCutoff: { readonly stamp: number };
   readonly erasures: Erasures;
   readonly losses: Losses;
   readonly settings: HubSettings;

@@ -207,10 +207,18 @@ export interface MqttRetainedAdmin {
   readonly byteLength: number;
   /** Sorted by topic in UTF-16 code unit order. Rejects if the log cannot be read. */
   find(query: RetainedQuery): Promise<RetainedPage>;
-  /** Durably deletes the retained messages that match, and returns their count. Skips those that `principal` may not write. */
-  clear(filter: string, principal?: Principal): Promise<number | AppendRejected>;
+  /**
+   * Durably deletes the retained messages that match, and returns their count. Skips those that `principal` may not write.
+   * @param topicId as in {@link RetainedQuery}
+   */
+  clear(filter: string, principal?: Principal, topicId?: string): Promise<number | AppendRejected>;
   /** Yields the matching topics on which the principal may perform the operation, in no particular order. */
-  topics(filter: string, principal: Principal, operation: 'read' | 'write'): AsyncIterable<string>;
+  topics(
+    filter: string,
+    principal: Principal,
+    operation: 'read' | 'write',
+    topicId?: string,
+  ): AsyncIterable<string>;
   /** Returns why a topic filter is invalid, or undefined if it is valid. */
   illegalFilter(filter: string): string | undefined;
 }
@@ -219,6 +227,8 @@ export interface RetainedQuery extends NameQuery {
   /** Omits the messages that this principal may not read. */
   readonly principal?: Principal;
   readonly filter: string;
+  /** Selects the messages that were written to this Kafka topic, even if it has been deleted. */
+  readonly topicId?: string | undefined;
   /** Limit on a page's total payload bytes. The message that reaches the limit is still included. */
   readonly bytesMax: number;
   /** Called with the size of the page's messages before they are read. If it returns false, the page is empty. */

@@ -4,7 +4,7 @@ import { configSchema } from './schema.ts';
 
 /** Any value may be a string that references an environment variable. */
 const VARIABLE = '\\$\\{[A-Za-z_][A-Za-z0-9_]*(:[^}]*)?\\}';
-const DURATION = '^([0-9]+(\\.[0-9]+)?(ms|[smhdw]))+$';
+const DURATION = '^([0-9]+(\\.[0-9]+)?(ms|[smhdwy]))+$';
 const SIZE = '^[0-9]+(\\.[0-9]+)? ?([KMGT]iB|[kKMGT]B|B)$';
 const ADDRESS = '^(\\[[0-9A-Fa-f:.%]+\\]|[^\\s:\\[\\]/]+):[0-9]{1,5}$';
 

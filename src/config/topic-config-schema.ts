@@ -71,7 +71,7 @@ function definedConfigs<Schema extends z.ZodType, Name extends string>(
 /** The supported Kafka topic configs; see src/hub/topics/configs.ts. */
 export const topicConfigSchema = z.strictObject({
   'retention.ms': kafkaNumber(MILLISECONDS, -1).optional().meta({
-    description: 'Deletes closed segments whose records are all older than this. -1: no time limit.',
+    description: 'Deletes closed segments whose records all arrived longer ago than this. -1: no time limit.',
   }),
   'retention.bytes': kafkaNumber(BYTES, -1).optional().meta({
     description:

@@ -56,6 +56,7 @@ import { HubPartition } from './partition.ts';
 import { ReadyTailers } from './ready-tailers.ts';
 import { appendRestoreGaps } from './restore-gaps.ts';
 import { RESTORE_KEY, readLastRestore } from './restore-records.ts';
+import { StoredRetentionCutoff } from './retention-cutoff.ts';
 import { SECURITY_DISABLED } from './security-disabled.ts';
 import { type HubStateTable, openStateTable, STATE_TOPIC_CONFIG } from './state-tables.ts';
 import { Tailer, type TailerOptions } from './tailer.ts';
@@ -242,6 +243,7 @@ export class LocalHub implements Hub {
   readonly #declaredTopics: DeclaredTopics;
   readonly #liveSettings: LiveSettings;
   readonly #store: LogStore;
+  readonly #retentionCutoff = new StoredRetentionCutoff();
   readonly #reopener: Reopener;
   readonly #readyTailers = new ReadyTailers();
   readonly #tailers = new Set<Tailer>();
@@ -440,6 +442,11 @@ export class LocalHub implements Hub {
     await this.commandCutoffs.open(metaStore, { clock, arrivals });
     await this.erasures.open(metaStore);
     await this.losses.open(metaStore, clock);
+    await this.#retentionCutoff.open(metaStore, this.#store.context);
+  }
+
+  get retentionCutoff(): Hub['retentionCutoff'] {
+    return this.#store.context.retentionCutoff;
   }
 
   /** Closes the tailers and state tables, but not the stores. Idempotent. */
@@ -448,6 +455,7 @@ export class LocalHub implements Hub {
     this.#reopener.close();
     this.logDirs.close();
     this.commandCutoffs.close();
+    this.#retentionCutoff.close();
     this.erasures.close();
     this.losses.close();
     this.mapping.redirects.close();

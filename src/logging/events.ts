@@ -391,6 +391,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'log.damaged':
       'A log has corrupt records. A cluster repairs them from other replicas. Without a replica, readers skip them.',
     'log.ends-not-written': 'log-ends.json could not be written. The write is retried every minute.',
+    'log.expired-for-space':
+      'The disk was nearly full, so records were deleted that had expired by time that the clock has skipped.',
     'log.failed': 'A write or flush failed. The log rejects appends; reads continue.',
     'log.failure-listener-failed': 'A log failure callback threw an unexpected error.',
     'log.index-not-read': 'An index could not be read. The log is scanned instead.',

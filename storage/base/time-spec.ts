@@ -4,6 +4,7 @@ import { type InvalidTime, type LocalZone, parseTime, TIME_LENGTH_MAX } from './
 
 /** Largest first. The first name of each unit is the canonical one. */
 const UNITS = [
+  { ms: 365 * 86_400_000, names: ['y', 'yr', 'yrs', 'year', 'years'] },
   { ms: 604_800_000, names: ['w', 'week', 'weeks'] },
   { ms: 86_400_000, names: ['d', 'day', 'days'] },
   { ms: 3_600_000, names: ['h', 'hr', 'hrs', 'hour', 'hours'] },
@@ -31,7 +32,7 @@ export function parseDuration(text: string): number | undefined {
 
 /** Formats a duration in the largest unit, up to days, that divides it: `90000` gives `90s`. */
 export function formatDuration(valueMs: number): string {
-  const unit = UNITS.slice(1).find(({ ms }) => valueMs > 0 && valueMs % ms === 0);
+  const unit = UNITS.slice(2).find(({ ms }) => valueMs > 0 && valueMs % ms === 0);
   return unit === undefined ? `${valueMs}ms` : `${valueMs / unit.ms}${unit.names[0]}`;
 }
 

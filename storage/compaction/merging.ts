@@ -13,6 +13,7 @@ import {
   RETENTION_STEPS,
 } from '../limits.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
+import { readArrivalMs } from '../partition/segment-age.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import { Throttle } from '../throttle.ts';
@@ -135,10 +136,12 @@ export class Merging {
         if (segment.damage === undefined) throw error;
       });
     }
+    const classes = new Map<Segment, string | undefined>();
+    for (const segment of mergeable) classes.set(segment, await this.#classOf(log, segment));
     const candidates = older.map((segment) => ({
       segment,
       byteSize: segment.byteSize,
-      mergeClass: mergeable.has(segment) ? this.#classOf(log, segment) : undefined,
+      mergeClass: classes.get(segment),
     }));
     return planMerges(candidates, bytesMax).map((group) => group.map(({ segment }) => segment));
   }
@@ -160,7 +163,7 @@ export class Merging {
     return Math.min(bytesMax, retentionBytes / RETENTION_STEPS, shareBytes);
   }
 
-  #classOf(log: PartitionLog, segment: Segment): string | undefined {
+  async #classOf(log: PartitionLog, segment: Segment): Promise<string | undefined> {
     const { clock } = this.#store;
     const { deletes, retentionMs, compacts, minCompactionLagMs } = log.config;
     const times = segment.times ?? segment.index?.times;
@@ -171,7 +174,14 @@ export class Merging {
       maxTimestampMs: times.maxTimestampMs,
       appendedAtMs: correctedMs(clock, times.appendedAtMs),
     };
-    const retention = deletes ? ageClass(aged, Math.max(1, retentionMs / RETENTION_STEPS)) : '';
+    const intervalMs = Math.max(1, retentionMs / RETENTION_STEPS);
+    // Records that keep the age of their timestamps would gain a new period from a later one that ages from its arrival.
+    const isBackdated =
+      deletes && aged.maxTimestampMs >= 0 && aged.appendedAtMs - aged.maxTimestampMs > intervalMs;
+    const arrivalMs = isBackdated ? await readArrivalMs(this.#store, { partition: log }, segment) : undefined;
+    const retention = deletes
+      ? ageClass({ ...aged, maxTimestampMs: arrivalMs ?? aged.maxTimestampMs }, intervalMs)
+      : '';
     const lag = isDirty && minCompactionLagMs > 0 ? ageClass(aged, minCompactionLagMs / RETENTION_STEPS) : '';
     return `${isDirty},${retention},${lag}`;
   }

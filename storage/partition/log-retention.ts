@@ -15,7 +15,7 @@ import {
   isAppendedInFuture,
   isExpired,
   readClocks,
-  segmentAgeMs,
+  withSkippedTime,
 } from '../segments/retention.ts';
 import { modifiedAtMs, type Segment } from '../segments/segment.ts';
 import type { SegmentTimes } from '../segments/segment-index.ts';
@@ -24,7 +24,7 @@ import type { LogAppender } from './appender.ts';
 import type { LogContext } from './log-context.ts';
 import type { LogMetadataFiles } from './metadata-files.ts';
 import { sampleRetainedSizes } from './retained-sizes.ts';
-import { hasAge, toAgedSegment } from './segment-age.ts';
+import { isPastRetention, retentionAgeMs, toAgedSegment } from './segment-age.ts';
 
 const NOT_COPIED = 'some of them could not be copied to an internal topic. Retry when it is writable';
 
@@ -36,6 +36,8 @@ export class LogRetention {
   #startOffset: number;
   /** The end of the segments that the last check found past `retentionMs`, if it spared any. */
   #sparedEnd = 0;
+  /** The end of the segments that the last check found past `retentionMs` only with the time that the clock has skipped. */
+  #unconfirmed: { readonly end: number; readonly retentionMs: number } | undefined;
   /** Tail of the queue of exclusive operations. Never rejects. */
   #exclusiveQueue: Promise<unknown> = Promise.resolve();
 
@@ -57,23 +59,24 @@ export class LogRetention {
     return this.#startOffset;
   }
 
-  /** The segments that only a backlog keeps, oldest first. A follower has none, because its leader decides. */
+  /** The segments that are kept beyond their retention, oldest first. A follower has none, because its leader decides. */
   get spared(): SparedSegment[] {
-    if (
-      this.#sparedEnd <= this.#startOffset ||
-      !this.#appliesRetention ||
-      !this.#appender.config.sparesBacklogs
-    )
-      return [];
+    const { sparesBacklogs, retentionMs } = this.#appender.config;
+    const sparedEnd = sparesBacklogs ? this.#sparedEnd : 0;
+    const end = Math.max(
+      sparedEnd,
+      this.#unconfirmed?.retentionMs === retentionMs ? this.#unconfirmed.end : 0,
+    );
+    if (end <= this.#startOffset || !this.#appliesRetention) return [];
     const now = readClocks(this.#store.clock);
-    return this.#closedBelow(this.#sparedEnd)
+    const latest = withSkippedTime(now);
+    return this.#closedBelow(latest ? end : sparedEnd)
       .filter(({ endOffset }) => endOffset > this.#startOffset)
       .map((segment) => {
+        const { endOffset, diskBytes } = segment;
         const times = segment.index?.times ?? segment.times;
-        const ageMs = times
-          ? segmentAgeMs(toAgedSegment(segment, times), now)
-          : this.#appender.config.retentionMs;
-        return { endOffset: segment.endOffset, diskBytes: segment.diskBytes, ageMs };
+        const ageMs = times ? retentionAgeMs(this.#store, segment, times, latest ?? now) : retentionMs;
+        return { endOffset, diskBytes, ageMs, ...(endOffset > sparedEnd && { isUnconfirmed: true }) };
       });
   }
 
@@ -290,7 +293,9 @@ export class LogRetention {
     }
     if (!Number.isFinite(config.retentionMs)) return false;
     const times = oldest.index?.times ?? oldest.times;
-    return times === undefined || isExpired(toAgedSegment(oldest, times), now, config);
+    return (
+      times === undefined || isExpired(toAgedSegment(oldest, times), withSkippedTime(now) ?? now, config)
+    );
   }
 
   /** Returns the log start offset that satisfies both size and time retention. */
@@ -314,25 +319,39 @@ export class LogRetention {
       if (last !== undefined) start = Math.max(start, last.endOffset);
     }
     if (!Number.isFinite(config.retentionMs)) return start;
-    const expiredEnds: number[] = [];
-    for (const segment of closedSegments) {
-      if (segment.endOffset <= start) continue;
-      if (segment.isRemoved || !(await this.#isExpired(segment, now, config))) break;
-      expiredEnds.push(segment.endOffset);
-    }
+    const expiredEnds = await this.#expiredEnds(closedSegments, start, now, config);
     const expiredEnd = expiredEnds.at(-1) ?? start;
+    const latest = withSkippedTime(now);
+    const end = latest && (await this.#expiredEnds(closedSegments, expiredEnd, latest, config)).at(-1);
+    this.#unconfirmed = end === undefined ? undefined : { end, retentionMs: config.retentionMs };
     const guard = config.sparesBacklogs && expiredEnd > start ? this.#store.backlogs.guard : undefined;
     const neededOffset = guard === undefined ? expiredEnd : await guard.neededFrom(this.#log.partition);
     this.#sparedEnd = neededOffset < expiredEnd ? expiredEnd : 0;
     return expiredEnds.findLast((endOffset) => endOffset <= neededOffset) ?? start;
   }
 
+  /** The end offsets of the consecutive expired segments above `start`. */
+  async #expiredEnds(
+    segments: readonly Segment[],
+    start: number,
+    now: ClockReading,
+    config: LogConfig,
+  ): Promise<number[]> {
+    const ends: number[] = [];
+    for (const segment of segments) {
+      if (segment.endOffset <= start) continue;
+      if (segment.isRemoved || !(await this.#isExpired(segment, now, config))) break;
+      ends.push(segment.endOffset);
+    }
+    return ends;
+  }
+
   async #isExpired(segment: Segment, now: ClockReading, config: LogConfig): Promise<boolean> {
     const { indexBuilder, background } = this.#log;
     const times =
       (await indexBuilder.indexedTimes(segment)) ?? (await this.#unindexedTimes(segment, now, config));
-    if (await hasAge(this.#log, segment, times, now, (ageMs) => ageMs > config.retentionMs)) return true;
-    if (isAppendedInFuture(toAgedSegment(segment, times), now)) {
+    if (await isPastRetention(this.#store, this.#log, segment, times, now, config.retentionMs)) return true;
+    if (!now.countsSkippedTime && isAppendedInFuture(toAgedSegment(segment, times), now)) {
       const update = indexBuilder.changeTimes(segment, { ...times, appendedAtMs: this.#store.clock.now() });
       background.add('storing times', update);
     }

@@ -1,5 +1,6 @@
 // Pure retention rules. A segment's age is the greater of the time since its largest timestamp and the time since its
-// last append. Future timestamps thus cannot keep a segment forever, while backdated records are old immediately.
+// last append. Future timestamps thus cannot keep a segment forever, and a copy gains no new period. For backdated
+// records, ../partition/segment-age.ts replaces the timestamp with their arrival.
 //
 // The wall clock may jump, so appends by this process are aged with the monotonic clock. An earlier process's append
 // time that lies in the future is reset to the present. Record timestamps do not count while the clock is in doubt.
@@ -21,10 +22,17 @@ export interface ClockReading {
   readonly monotonicMs: number;
   /** Takes precedence over `wallMs`, which a jump can outdate while the reading is in use. */
   readonly guard?: ClockGuard | undefined;
+  /** Also counts the time that the clock has skipped. Such an age may be far too large. */
+  readonly countsSkippedTime?: boolean;
 }
 
 export function readClocks(clock: Clock): ClockReading {
   return { wallMs: clock.now(), monotonicMs: clock.monotonic(), guard: clock.guard };
+}
+
+/** The same reading, as if `polylog clock accept` had run. Undefined if the clock has skipped no time. */
+export function withSkippedTime(now: ClockReading): ClockReading | undefined {
+  return now.guard?.skippedMs ? { ...now, countsSkippedTime: true } : undefined;
 }
 
 /**
@@ -37,14 +45,21 @@ export function segmentAgeMs(segment: AgedSegment, now: ClockReading): number {
       : now.monotonicMs - segment.appendedAtMonotonicMs;
   const { maxTimestampMs } = segment;
   if (maxTimestampMs < 0) return sinceAppendMs;
-  return Math.max(
-    sinceAppendMs,
-    now.guard ? recordAgeMs(now.guard, maxTimestampMs) : now.wallMs - maxTimestampMs,
-  );
+  return Math.max(sinceAppendMs, timestampAgeMs(maxTimestampMs, now));
+}
+
+function timestampAgeMs(timestampMs: number, now: ClockReading): number {
+  const { guard } = now;
+  if (guard === undefined) return now.wallMs - timestampMs;
+  return now.countsSkippedTime
+    ? stampAgeMs(guard.toStamp(timestampMs), now)
+    : recordAgeMs(guard, timestampMs);
 }
 
 export function stampAgeMs(stampMs: number, now: ClockReading): number {
-  return now.guard?.ageMs(stampMs) ?? now.wallMs - stampMs;
+  const { guard } = now;
+  if (guard === undefined) return now.wallMs - stampMs;
+  return now.countsSkippedTime ? now.wallMs - guard.messageTime(stampMs) : guard.ageMs(stampMs);
 }
 
 export function isAppendedInFuture(segment: AgedSegment, now: ClockReading): boolean {

@@ -26,22 +26,19 @@ async function register(subject: string) {
 }
 
 it('needs a unit for a retention, and asks with the number of records that it deletes', async () => {
-  const messages = [5, 4, 3, 0, 0].map((days) => ({
-    value: 'x',
-    timestamp: `${Date.now() - days * DAY_MS}`,
-  }));
+  const messages = Array(5).fill({ value: 'x' });
   await (await site.producer()).send({ topic: 'kept', messages });
   await ui.open('topics', { topic: 'kept' });
   await ui.click('Edit', ui.row('retention.ms'));
   await ui.fill({ Value: '30' });
   await enter();
   await seesBeside('Value', '"30" needs a unit');
-  await ui.fill({ Value: '2d' });
+  await ui.fill({ Value: '1ms' });
   await enter();
-  await ui.sees('This deletes 3 of 5 records');
+  await ui.sees('This deletes 5 of 5 records');
   await enter();
   await ui.page.getByLabel('Value').press('Enter');
-  await ui.sees('This deletes 3 of 5 records');
+  await ui.sees('This deletes 5 of 5 records');
   expect(await configOf('kept', 'retention.ms')).toBe(`${7 * DAY_MS}`);
   await ui.fill({ Value: '30d' });
   await ui.confirm('Save');
@@ -70,6 +67,21 @@ it('asks before a size limit, compaction, a restored default and a deletion', as
   await enter();
   await ui.page.locator('dialog').waitFor({ state: 'detached' });
   expect(await site.api('topics/kept')).toMatchObject({ records: 5, cleanupPolicy: 'delete' });
+});
+
+it.each([
+  [false, ['door/1', 'door/2']],
+  [true, []],
+])('counts the retained messages of a topic before deleting it; clearing them: %s', async (clears, left) => {
+  const client = await site.mqtt(`door-${clears}`);
+  for (const topic of ['door/1', 'door/2'])
+    await client.publishAsync(topic, 'open', { qos: 1, retain: true });
+  await ui.open('topics', { topic: 'door' });
+  await ui.click('Delete topic');
+  await ui.sees('New subscribers still receive its 2 retained messages');
+  await ui.fill({ 'Also clear the retained messages': clears });
+  await ui.confirm('Delete topic');
+  expect((await site.api('mqtt/retained?filter=door/%23')).items.map(({ topic }) => topic)).toEqual(left);
 });
 
 it('shows errors as sentences beside their fields', async () => {

@@ -64,7 +64,12 @@ async function publishReadings({ mqttPort }: TestHub, topic: string, values = VA
   await client.endAsync();
 }
 
-/** Appends a record that is this many days old, in a segment of its own. */
+/** Makes all records age by their timestamps, as those of an earlier release do. */
+function ageByTimestamps(...nodes: TestHub[]) {
+  for (const { broker } of nodes) broker.hub.retentionCutoff.stamp = Number.POSITIVE_INFINITY;
+}
+
+/** Appends a record that is dated this many days back, in a segment of its own. */
 async function publishOld(hub: Hub, topic: string, days: number, bytes = 1000) {
   const value = Buffer.alloc(bytes, 'x');
   const outcome = await hub.publish(hub.topics.partition(topic, 0)!, (writer) => {
@@ -179,7 +184,9 @@ describe('when space is short', () => {
   const RECORD_BYTES = 300_000;
   const TOPICS = topicToml('a') + topicToml('b') + topicToml('fresh');
 
-  async function holdFour({ broker: { hub } }: TestHub) {
+  async function holdFour(node: TestHub) {
+    const { hub } = node.broker;
+    ageByTimestamps(node);
     for (const [topic, days] of [
       ['a', 20],
       ['b', 16],
@@ -299,6 +306,7 @@ describe('when space is short', () => {
       settings: [...SETTINGS, ...settings, ...(mode === 'replicated' ? [] : SHARED_VOLUME_SETTINGS)],
     });
     onTestFinished(() => cluster.stop());
+    ageByTimestamps(...cluster.nodes);
     const owner = cluster.node(cluster.node(1).broker.sinks!.ownerOf('out'));
     await eventually(() => expect(owner.broker.sinks!.positions('out')).toHaveLength(2));
     await holdFour(owner);
@@ -390,6 +398,7 @@ test('a cluster spares the messages of a bridge that another node runs', async (
     settings: SETTINGS,
   });
   onTestFinished(() => cluster.stop());
+  ageByTimestamps(...cluster.nodes);
   const { hub } = cluster.node(1).broker;
   const owner = cluster.node(hub.cluster.coordinatorOf('session', '$bridge/up'));
   await eventually(async () => expect(await owner.broker.messaging!.bridges.backlog('up')).toBeDefined());

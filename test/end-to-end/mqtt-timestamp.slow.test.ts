@@ -93,15 +93,7 @@ it.each(['zstd', 'none'])(
     await device.publish('plant/a', 'x'.repeat(100_000), at(1000));
     await device.publish('plant/b', 'x'.repeat(100_000), at(Date.now() - 3_000_000));
     clock.skip(1_800_000);
-    // Other backdated records expire at once, which shows that retention has run.
-    await topics.ensure('control');
-    for (const end of [1, 2, 3]) {
-      await hub.broker.hub.publish(topics.partition('control', 0)!, (writer) => {
-        writer.startRecord(1000, Buffer.of(1), 0, 1, 0);
-        writer.endRecord(Buffer.of(1), 0, 1, null);
-      });
-      await expect.poll(() => startOf('control'), POLL).toBe(end);
-    }
+    await topics.partition('plant', 0)!.log.maintain();
     expect(startOf('plant')).toBe(0);
     clock.skip(1_800_001);
     await expect.poll(() => startOf('plant'), POLL).toBe(2);

@@ -28,11 +28,12 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
     return hub.access.allowsMqtt(principal, operation, name, kafkaTopic);
   }
 
-  async function* matchingTopics(filter: string): AsyncGenerator<string> {
+  async function* matchingTopics(filter: string, topicId: string | undefined): AsyncGenerator<string> {
     const walk = retained.walk(filter);
     for (let yieldAtStep = STEPS_PER_CHECK; !walk.ended;) {
       const topic = walk.next(yieldAtStep - walk.steps);
-      if (topic !== undefined) yield retained.nameOf(topic);
+      if (topic !== undefined && (topicId === undefined || topic.entry?.source.topicId === topicId))
+        yield retained.nameOf(topic);
       if (walk.steps < yieldAtStep) continue;
       await yieldIfDue('queries');
       yieldAtStep = walk.steps + STEPS_PER_CHECK;
@@ -61,11 +62,11 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
   }
 
   async function find(query: Parameters<MqttRetainedAdmin['find']>[0]): Promise<RetainedPage> {
-    const { filter, limit, bytesMax, principal } = query;
+    const { filter, limit, bytesMax, principal, topicId } = query;
     if (hub.cluster.multiNode !== undefined) await retained.settled(retained.scopeOf(filter));
     const page = new SmallestNames(limit + 1);
     const matches = nameMatcher(query);
-    for await (const name of matchingTopics(filter))
+    for await (const name of matchingTopics(filter, topicId))
       if (matches(name) && allows(principal, 'read', name)) page.add(name);
     const names = page.sorted();
     const items: RetainedMessageView[] = [];
@@ -84,7 +85,11 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
     return { items, hasMore: names.length > limit };
   }
 
-  async function clear(filter: string, principal?: Principal): Promise<number | AppendRejected> {
+  async function clear(
+    filter: string,
+    principal?: Principal,
+    topicId?: string,
+  ): Promise<number | AppendRejected> {
     await retained.settled();
     let clearedCount = 0;
     let batch: string[] = [];
@@ -95,7 +100,7 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
       batch = [];
       return undefined;
     };
-    for await (const name of matchingTopics(filter)) {
+    for await (const name of matchingTopics(filter, topicId)) {
       if (allows(principal, 'write', name)) batch.push(name);
       const rejection = batch.length < DELETE_BATCH_SIZE ? undefined : await deleteBatch();
       if (rejection !== undefined) return rejection;
@@ -112,8 +117,10 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
     },
     find,
     clear,
-    async *topics(filter, principal, operation) {
-      for await (const name of matchingTopics(filter)) if (allows(principal, operation, name)) yield name;
+    async *topics(filter, principal, operation, topicId) {
+      if (topicId !== undefined) await retained.settled();
+      for await (const name of matchingTopics(filter, topicId))
+        if (allows(principal, operation, name)) yield name;
     },
     illegalFilter: (filter) => filterError(filter, options.topicBytesMax),
   };

@@ -18,6 +18,9 @@ import { findRetained, finiteOrNull, requireMessaging } from './mqtt-admin.ts';
 const PAGE_BYTES_MAX = 4 * 1024 * 1024;
 
 const filterSchema = z.string().min(1).max(65_535).meta({ description: 'An MQTT topic filter.' });
+const topicIdSchema = z.string().min(1).max(64).optional().meta({
+  description: 'Selects the messages of the Kafka topic with this ID, even if it has been deleted.',
+});
 
 const itemSchema = z
   .strictObject({
@@ -51,6 +54,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget, limi
       querystring: z.strictObject({
         ...pageQuery.shape,
         filter: filterSchema.optional().meta({ description: 'An MQTT topic filter. Default: #.' }),
+        topicId: topicIdSchema,
         valueEncoding: textEncoding
           .optional()
           .meta({ description: 'Default: utf8, with base64 for invalid UTF-8.' }),
@@ -59,9 +63,15 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget, limi
     },
     handler: async (request, reply) => {
       const messaging = requireMessaging(target);
-      const { filter = '#', valueEncoding, ...paging } = request.query;
+      const { filter = '#', topicId, valueEncoding, ...paging } = request.query;
       checkFilter(messaging.retained, filter);
-      const query = { ...nameQuery(paging), filter, bytesMax: PAGE_BYTES_MAX, principal: request.principal };
+      const query = {
+        ...nameQuery(paging),
+        filter,
+        topicId,
+        bytesMax: PAGE_BYTES_MAX,
+        principal: request.principal,
+      };
       const quota = admitRead(target.hub, request.principal);
       const reader = new RecordReader(target.hub, limits, request, reply.raw);
       const page = await reader.withReservation((reserve) => findRetained(messaging, { ...query, reserve }));
@@ -82,17 +92,18 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget, limi
       tags: ['mqtt'],
       querystring: z.strictObject({
         filter: filterSchema,
+        topicId: topicIdSchema,
         dryRun: booleanQuery('Counts the messages without clearing them.'),
       }),
       response: { 200: clearedSchema, ...errorResponses },
     },
     handler: async (request) => {
       const { retained } = requireMessaging(target);
-      const { filter } = request.query;
+      const { filter, topicId } = request.query;
       checkFilter(retained, filter);
       if (request.query.dryRun)
-        return { cleared: await countTopics(retained.topics(filter, request.principal, 'write')) };
-      const cleared = await retained.clear(filter, request.principal);
+        return { cleared: await countTopics(retained.topics(filter, request.principal, 'write', topicId)) };
+      const cleared = await retained.clear(filter, request.principal, topicId);
       if (typeof cleared === 'number') return { cleared };
       const code = rejectionError(cleared).code === 'not_ready' ? 'not_ready' : 'storage';
       throw new AdminError(code, `failed to clear some retained messages: ${cleared.message}`);

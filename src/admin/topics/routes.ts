@@ -184,7 +184,7 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
     },
     schema: {
       operationId: 'deleteTopic',
-      summary: 'Delete a topic and its records.',
+      summary: 'Delete a topic and its records. Its retained MQTT messages stay until they are cleared.',
       tags: ['topics'],
       params,
       response: { 204: z.null().meta({ description: 'The topic was deleted.' }), ...errorResponses },

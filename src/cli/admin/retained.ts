@@ -19,6 +19,15 @@ Examples:
   polylog retained clear 'plant/7/#'
 `;
 
+const TOPIC_ID_OPTION = [
+  '--topic-id <id>',
+  'only the messages of this Kafka topic, which may be deleted',
+] as const;
+
+interface RetainedOptions extends AdminOptions {
+  readonly topicId?: string;
+}
+
 export function addRetainedCommands(cli: CommandLine): void {
   const { io } = cli;
   const retained = addCommandGroup(cli, 'retained', 'manage retained MQTT messages', EXAMPLES);
@@ -27,12 +36,15 @@ export function addRetainedCommands(cli: CommandLine): void {
     "retained list 'plant/+/temp' --output json | jq -r .value",
   ])
     .argument('[filter]', 'topic filter', '#')
+    .option(...TOPIC_ID_OPTION)
     .action(
-      adminAction(cli, (admin, options: AdminOptions, filter: string) =>
+      adminAction(cli, (admin, options: RetainedOptions, filter: string) =>
         printItems(
           io,
           options,
-          admin.items<RetainedItem>(`/api/v1/mqtt/retained${queryString({ filter })}`),
+          admin.items<RetainedItem>(
+            `/api/v1/mqtt/retained${queryString({ filter, topicId: options.topicId })}`,
+          ),
           ['TOPIC', 'QOS', 'SIZE', 'PUBLISHED AT', 'EXPIRES', 'VALUE'],
           (row) => [
             row.topic,
@@ -50,9 +62,10 @@ export function addRetainedCommands(cli: CommandLine): void {
     "retained clear 'plant/7/#'",
   ])
     .argument('<filter>')
+    .option(...TOPIC_ID_OPTION)
     .action(
-      adminAction(cli, async (admin, options: AdminOptions, filter: string) => {
-        const path = `/api/v1/mqtt/retained${queryString({ filter })}`;
+      adminAction(cli, async (admin, options: RetainedOptions, filter: string) => {
+        const path = `/api/v1/mqtt/retained${queryString({ filter, topicId: options.topicId })}`;
         const response = await admin.request<ClearedRetained>('DELETE', path);
         print(io, options, response, ({ cleared }) => `${cleared} cleared\n`);
       }),

@@ -1,17 +1,17 @@
 // `polylog topics` and `polylog offsets`.
 
 import { InvalidArgumentError } from 'commander';
+import type { ClearedRetained } from '../../admin/mqtt/retained.ts';
 import type { TopicOffsets } from '../../admin/topics/offset-routes.ts';
 import type { TopicValidation } from '../../admin/topics/validation-routes.ts';
 import type { TopicDetail, TopicItem } from '../../admin/topics/views.ts';
 import { DURATION_EXAMPLES, parseDuration, parseSize, SIZE_EXAMPLES } from '../../config/units.ts';
-import type { AdminOptions } from '../admin-client.ts';
+import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
 import { CommandError } from '../command-error.ts';
 import {
   addAdminCommand,
   addCommandGroup,
-  addDeleteCommand,
   addListCommand,
   adminAction,
   type CommandLine,
@@ -21,7 +21,7 @@ import {
   printItems,
   queryString,
 } from '../subcommands.ts';
-import { EXIT } from '../terminal/cli-io.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { table } from '../terminal/table.ts';
 
 const EXAMPLES = `
@@ -135,15 +135,53 @@ export function addTopicCommands(cli: CommandLine): void {
       ),
     );
 
-  addDeleteCommand(cli, topics, {
-    verb: 'delete',
-    description: 'delete a topic and its records',
-    argument: '<topic>',
-    example: 'orders',
-    resultKey: 'deleted',
-    resourcePath: topicPath,
-    format: (topic) => `Deleted topic ${topic}.`,
-  });
+  addAdminCommand(topics, 'delete', 'delete a topic and its records', [
+    'topics delete orders',
+    'topics delete orders --clear-retained --output json',
+  ])
+    .argument('<topic>')
+    .option('--clear-retained', 'also clear its retained MQTT messages, which otherwise stay')
+    .action(
+      adminAction(cli, (admin, options: DeleteOptions, name: string) =>
+        deleteTopic(io, admin, options, name),
+      ),
+    );
+}
+
+interface DeleteOptions extends AdminOptions {
+  readonly clearRetained?: boolean;
+}
+
+async function deleteTopic(
+  io: CliIo,
+  admin: AdminClient,
+  options: DeleteOptions,
+  name: string,
+): Promise<void> {
+  const { topicId } = await admin.request<TopicDetail>('GET', topicPath(name));
+  await admin.request('DELETE', topicPath(name));
+  const { clearRetained = false } = options;
+  const clearing = `polylog retained clear '#' --topic-id ${topicId}`;
+  const query = queryString({ filter: '#', topicId, dryRun: String(!clearRetained) });
+  const count = await admin.request<ClearedRetained>('DELETE', `/api/v1/mqtt/retained${query}`).then(
+    ({ cleared }) => cleared,
+    (error: Error) => {
+      // A hub without an MQTT listener serves no retained messages.
+      if (error instanceof CommandError && error.code === 'not_found') return 0;
+      const message = `Topic ${name} was deleted, but its retained messages may stay: ${error.message}\nTo clear them, run: ${clearing}`;
+      if (clearRetained) throw new CommandError(message);
+      io.err(`${message}\n`);
+      return 0;
+    },
+  );
+  const response = {
+    deleted: name,
+    ...(count > 0 && { [clearRetained ? 'retainedCleared' : 'retainedKept']: count, topicId }),
+  };
+  const retained = clearRetained
+    ? `Retained messages cleared: ${count}.\n`
+    : `Retained messages that new subscribers still receive: ${count}. To clear them, run: ${clearing}\n`;
+  print(io, options, response, () => `Deleted topic ${name}.\n${count > 0 ? retained : ''}`);
 }
 
 function validationCells(row: TopicValidation): string[] {

@@ -1,12 +1,13 @@
 import type { TopicDetail as Detail } from '../../admin/topics/views.ts';
-import { path, send } from '../api/client.ts';
+import { path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { ConsumerOrder, ConsumerTable } from '../consumers/consumer-table.tsx';
-import { formatBytes, formatCount, formatUncompressed, plural } from '../format/numbers.ts';
-import { link, navigate } from '../state/route.ts';
-import { Confirm } from '../ui/dialog.tsx';
+import { formatBytes, formatCount, formatUncompressed } from '../format/numbers.ts';
+import { link } from '../state/route.ts';
+import { Action } from '../ui/dialog.tsx';
 import { Card, PageHeader, Stat } from '../ui/layout.tsx';
 import { Loaded } from '../ui/states.tsx';
+import { DeleteTopic } from './delete-topic.tsx';
 import { Partitions } from './partitions.tsx';
 import { TopicConfig } from './topic-config.tsx';
 import { Validation } from './validation.tsx';
@@ -19,13 +20,9 @@ export function TopicDetail({ topic }: { topic: string }) {
     <>
       <PageHeader title={topic} note={<a href={link('topics')}>← All topics</a>}>
         {isEditable && (
-          <Confirm
-            label="Delete topic"
-            onConfirm={() => send('DELETE', url).then(() => navigate(link('topics')))}
-          >
-            Delete <b>{topic}</b> and its <b>{plural(resource.data!.records, 'record')}</b> (
-            {formatBytes(resource.data!.bytes)})? This cannot be undone.
-          </Confirm>
+          <Action label="Delete topic">
+            {(close) => <DeleteTopic detail={resource.data!} close={close} />}
+          </Action>
         )}
         {resource.data?.internal === false && (
           <a class="button" href={link('schemas', { topic })}>

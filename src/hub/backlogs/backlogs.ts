@@ -1,4 +1,5 @@
-// Makes the built-in retention spare the records that bridges and sinks have yet to forward.
+// Makes the built-in retention spare the records that bridges and sinks have yet to forward, and deletes whatever is kept
+// beyond its retention when space is short.
 //
 // Only a partition's leader deletes. It asks the other nodes for the offsets of their forwarders, and a node that is short
 // of space asks the leaders of its replicas to give up spared segments.
@@ -30,6 +31,8 @@ const OFFSETS_AGE_MAX_MS = 1000;
 const CHECK_PAUSE_MS = 10_000;
 
 type Segment = LogIdentity & SparedSegment;
+/** The limit that needs space. Null selects only the backlogs, as `logs` does. */
+type Limit = Shortage['limit'] | null;
 
 /** One node's spared segments, and its earlier deletions. */
 interface SparedReport {
@@ -68,18 +71,20 @@ export class Backlogs implements BacklogGuard, Service {
     const peers = hub.cluster.multiNode?.peers;
     peers?.handle(FORWARDERS_METHOD, () => this.#localForwarders());
     peers?.handle(GIVE_UP_METHOD, (segments: Segment[]) => this.#delete(segments));
-    peers?.handle(SPARED_METHOD, () => {
+    peers?.handle(SPARED_METHOD, (limit: Limit) => {
       // A new leader finds its spared segments only in a retention check.
       if (hub.clock.monotonic() - this.#checkedAtMs >= CHECK_PAUSE_MS) {
         this.#checkedAtMs = hub.clock.monotonic();
         store.requestMaintenance();
       }
-      return this.#report();
+      return this.#report(limit);
     });
   }
 
   get isInUse(): boolean {
-    return this.#configured.length > 0;
+    const { clock, cluster } = this.#hub;
+    // The leader's clock may have skipped time that this node's has not.
+    return this.#configured.length > 0 || Boolean(clock.guard?.skippedMs) || cluster.multiNode !== undefined;
   }
 
   reconfigure(config: BrokerConfig): void {
@@ -97,7 +102,7 @@ export class Backlogs implements BacklogGuard, Service {
     const replicas = new Map(logs.map((log) => [logKey(log), { log, segments: [...log.segments] }]));
     // On a shared volume, the logs that other nodes have open take the same space.
     const isShared = limit === 'disk' && this.#store.context.volume !== undefined;
-    const replies = await this.#askAll(SPARED_METHOD, () => this.#report());
+    const replies = await this.#askAll(SPARED_METHOD, limit, () => this.#report(limit));
     const spared = replies
       .flatMap(({ nodeId, reply }) => reply.segments.map((segment) => ({ nodeId, segment })))
       .filter(({ segment }) => isShared || replicas.has(logKey(segment)))
@@ -132,7 +137,7 @@ export class Backlogs implements BacklogGuard, Service {
   /** The forwarders with spared records. */
   async list(): Promise<BacklogView[]> {
     const views: BacklogView[] = [];
-    const logs = this.#sparingLogs();
+    const logs = this.#sparingLogs(null);
     for (const reports of logs.length === 0 ? [] : await this.#forwarders()) {
       const { kind, name } = reports[0]!;
       let [spared, sparedBytes] = [0, 0];
@@ -147,10 +152,10 @@ export class Backlogs implements BacklogGuard, Service {
   }
 
   collect(metrics: MetricSink): void {
-    if (!this.isInUse) return;
+    if (this.#configured.length === 0) return;
     metrics.add(
       'backlog_spared_bytes',
-      sum(this.#localSpared(), ({ diskBytes }) => diskBytes),
+      sum(this.#localSpared(null), ({ diskBytes }) => diskBytes),
     );
     for (const forwarder of this.#configured) {
       const { kind, name } = forwarder;
@@ -164,7 +169,7 @@ export class Backlogs implements BacklogGuard, Service {
     const nowMs = clock.monotonic();
     if (this.#latest !== undefined && nowMs - (this.#latest.atMs ?? nowMs) < OFFSETS_AGE_MAX_MS)
       return this.#latest.reports;
-    const reports = this.#askAll(FORWARDERS_METHOD, () => this.#localForwarders()).then((replies) => {
+    const reports = this.#askAll(FORWARDERS_METHOD, null, () => this.#localForwarders()).then((replies) => {
       const byName = new Map<string, Forwarder[]>();
       for (const forwarder of replies.flatMap(({ reply }) => reply))
         byName.set(forwarderKey(forwarder), [...(byName.get(forwarderKey(forwarder)) ?? []), forwarder]);
@@ -179,17 +184,24 @@ export class Backlogs implements BacklogGuard, Service {
     return Promise.all(this.#configured.map((forwarder) => withOffsets(forwarder, this.#admins)));
   }
 
-  #sparingLogs(): { readonly partition: Partition; readonly segments: readonly SparedSegment[] }[] {
+  #sparingLogs(
+    limit: Limit,
+  ): { readonly partition: Partition; readonly segments: readonly SparedSegment[] }[] {
     return this.#hub.topics
       .list()
       .flatMap(({ partitions }) => partitions)
-      .map((partition) => ({ partition, segments: (partition as HubPartition).log?.spared ?? [] }))
+      .map((partition) => ({
+        partition,
+        segments: ((partition as HubPartition).log?.spared ?? []).filter(
+          ({ isUnconfirmed }) => !isUnconfirmed || limit === 'disk',
+        ),
+      }))
       .filter(({ segments }) => segments.length > 0);
   }
 
   /** Ages never rise within a log, because a segment is deleted only with those before it. */
-  #localSpared(): Segment[] {
-    return this.#sparingLogs().flatMap(({ partition: { topicId, partition }, segments }) => {
+  #localSpared(limit: Limit): Segment[] {
+    return this.#sparingLogs(limit).flatMap(({ partition: { topicId, partition }, segments }) => {
       let ageMs = Number.POSITIVE_INFINITY;
       return segments.map((segment) => {
         ageMs = Math.min(ageMs, segment.ageMs);
@@ -198,28 +210,29 @@ export class Backlogs implements BacklogGuard, Service {
     });
   }
 
-  async #report(): Promise<SparedReport> {
+  async #report(limit: Limit): Promise<SparedReport> {
     await this.#deletions;
     const givenUpEnds = this.#hub.topics
       .list()
       .flatMap(({ partitions }) => partitions)
       .filter((partition) => this.#givenUpEnds.has(partition))
       .map((partition) => [logKey(partition), this.#givenUpEnds.get(partition)!] as const);
-    return { segments: this.#localSpared(), givenUpEnds };
+    return { segments: this.#localSpared(limit), givenUpEnds };
   }
 
   /** Omits the nodes that do not answer, such as those of an earlier release. */
   async #askAll<Reply>(
     method: string,
+    limit: Limit,
     local: () => Reply | Promise<Reply>,
   ): Promise<{ readonly nodeId: number; readonly reply: Reply }[]> {
     const { cluster } = this.#hub;
     const others = cluster.nodes().filter(({ nodeId }) => nodeId !== cluster.nodeId);
     const replies = others.map(async ({ nodeId }) => {
-      const result = await cluster.multiNode!.peers.request<null, Reply>(
+      const result = await cluster.multiNode!.peers.request<Limit, Reply>(
         nodeId,
         method,
-        null,
+        limit,
         PEER_TIMEOUT_MS,
       );
       return result.failed === undefined ? [{ nodeId, reply: result.reply }] : [];
@@ -269,6 +282,7 @@ export class Backlogs implements BacklogGuard, Service {
       if (log.logStartOffset < endOffset) continue;
       deleted.push(segment);
       this.#givenUpEnds.set(partition, endOffset);
+      if (segment.isUnconfirmed) logger.warn('log.expired-for-space', { log: log.name, endOffset });
       // The disk may be too full to store the losses before this.
       await log.spaceFreed();
       for (const { forwarder, count } of losses.filter(({ count }) => count > 0)) {

@@ -39,6 +39,7 @@ describe('quantities', () => {
     expect(() => parseQuantity('duration', '30')).toThrow('needs a unit');
     expect(() => parseQuantity('duration', '6M')).toThrow('is not a duration');
     expect(() => parseQuantity('size', '30d')).toThrow('is not a size');
+    expect(parseQuantity('duration', '5y')).toBe(5 * 365 * 86_400_000);
     expect(parseQuantity('duration', ' 30d ')).toBe(30 * 86_400_000);
   });
 

@@ -10,6 +10,7 @@ describe('valid times', () => {
     ['-1h30m', NOW_MS - 5_400_000],
     ['-250ms', NOW_MS - 250],
     ['-2w', NOW_MS - 14 * 86_400_000],
+    ['-1y', NOW_MS - 365 * 86_400_000],
     ['1764000000000', 1_764_000_000_000],
     ['1764000000', 1_764_000_000_000],
     ['1764000000.123', 1_764_000_000_123],
@@ -39,7 +40,7 @@ it.each(['earliest', 'latest', 'max-timestamp'])('%s', (query) => {
 describe('invalid times', () => {
   it.each([
     ['-1', '-1 is not a relative time', 'write a unit, such as -90s, -15m, -1h or -7d'],
-    ['-1y', '-1y is not a relative time', 'write a unit, such as -90s, -15m, -1h or -7d'],
+    ['-1M', '-1M is not a relative time', 'write a unit, such as -90s, -15m, -1h or -7d'],
     [
       '2026-09-01T00:00:00',
       '"2026-09-01T00:00:00" is ambiguous without a time zone',

@@ -21,7 +21,8 @@ it('counts the records beyond a size or an age limit', async () => {
   const excess = async (query: string) =>
     (await site.api(`topics/t/retention-preview?${query}`)).excessRecords;
   expect(await site.api('topics/t/retention-preview')).toEqual({ records: 10, excessRecords: 0 });
-  expect(await excess(`ms=${6.5 * DAY_MS}`)).toBe(3);
+  expect(await excess(`ms=${6.5 * DAY_MS}`)).toBe(0);
+  expect(await excess('ms=0')).toBe(10);
   expect(await excess(`bytes=${bytes}`)).toBe(0);
   expect(await excess('bytes=100')).toBe(9);
   expect(await excess(`ms=${6.5 * DAY_MS}&bytes=100`)).toBe(9);
