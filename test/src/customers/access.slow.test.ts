@@ -40,7 +40,7 @@ describe.each(MODES)('%s', { timeout: 90_000 }, (mode) => {
     }
     // Another customer's messages are no loss.
     for (const { options } of readers)
-      expect((await fleet.api(`mqtt/devices/${options.clientId}`)).body.counters).toMatchObject({
+      expect((await fleet.api(`mqtt/devices/~acme~${options.clientId}`)).body.counters).toMatchObject({
         dropped: 0,
       });
     for (const path of [
@@ -148,6 +148,6 @@ test('a token logs in as CUSTOMER/USER, and cannot pose as that without the clai
   expect(await nameOf({ sub: 'ann', org: 7 })).toBe('7/ann');
   expect(await nameOf({ sub: 'ann' })).toBe('ann');
   expect(await nameOf({ sub: 'acme/ann' })).toBeUndefined();
-  for (const org of ['', 'acme/east', ['acme'], null])
+  for (const org of ['', 'acme/east', ['acme', 'borg'], null])
     expect(await nameOf({ sub: 'admin', org }), String(org)).toBeUndefined();
 });
