@@ -48,15 +48,20 @@ const changePerson: Step = async (world) => {
   const command = `users ${verb} ${name}`;
   if (verb === 'alter') {
     const role = random.pick(ROLES);
-    await change(world, via, `${command} --role ${role ?? 'none'}`, `PATCH users/${name}`, {
-      role: role ?? null,
-    });
+    const isFirstRole = role !== undefined && user!.role === undefined;
+    const flags = `--role ${role ?? 'none'}${isFirstRole ? ' --new-password' : ''}`;
+    const body = { role: role ?? null, ...(isFirstRole && { password }) };
+    await change(world, via, `${command} ${flags}`, `PATCH users/${name}`, body, password);
     user!.role = role;
+    if (isFirstRole) model.setPassword(name, password);
     return `${command} ${role} (${via})`;
   }
   if (verb === 'delete') {
     await change(world, via, command, `DELETE users/${name}`);
     model.users.delete(name);
+    model.rules = model.rules.filter(
+      (rule) => rule.user !== name || rule.effect === 'deny' || rule.isDeclared,
+    );
   } else {
     const [route, body] = user ? [`PATCH users/${name}`, { password }] : ['POST users', { name, password }];
     await change(world, via, command, route, body, password);
