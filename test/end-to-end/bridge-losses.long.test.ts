@@ -195,6 +195,16 @@ test('the queue in a deleted topic is listed, and the deletion of another topic 
   );
 });
 
+test('neither a message to the local prefix itself nor a deleted topic that has crossed is a loss', async () => {
+  const { link, edge } = await startOutage(`${out('#')}local_prefix = "plant/"`);
+  link.isDown = false;
+  await publish(edge.hub, 'plant', ['outside']);
+  await publish(edge.hub, 'plant/a', ['inside']);
+  await reaches(edge.hub, { state: 'connected', sent: 1, lag: 0 });
+  await command(edge.hub, 'topics delete plant');
+  expect(await lossesOf(edge.hub)).toEqual([]);
+});
+
 test('the stored form of losses is read', async () => {
   const { edge } = await startOutage(out('plant/#'));
   const entries = JSON.parse(readFileSync(new URL('../fixtures/losses-1.json', import.meta.url), 'utf8'));

@@ -49,9 +49,14 @@ export class Crossing {
   /** Returns the message to publish on the target broker, or undefined after counting it as dropped. */
   translate(message: Message): Message | undefined {
     const topic = this.targetTopic(message.topic);
-    // A session can hold messages for filters that are no longer configured, and "prefix/#" also matches "prefix".
-    if (!message.topic.startsWith(this.#sourcePrefix) || !matchesAny(this.filters, message.topic)) {
+    // A session can hold messages for filters that are no longer configured.
+    if (!matchesAny(this.filters, message.topic)) {
       this.drop('unmatched');
+      return undefined;
+    }
+    // "prefix/#" also matches "prefix", which was never meant to cross, and so is no loss.
+    if (!message.topic.startsWith(this.#sourcePrefix)) {
+      this.dropped.unmatched++;
       return undefined;
     }
     if (topic === '' || Buffer.byteLength(topic) > TOPIC_BYTES_MAX)
