@@ -1,0 +1,40 @@
+// The remedies for a bridge's losses and for a sink's dead letters.
+import { afterAll, expect, it } from 'vitest';
+import { bridgeTo } from '../end-to-end/bridge-fixture.ts';
+import { startPoorLink } from '../helpers/poor-link.ts';
+import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
+import { sinkToml } from '../src/features/sinks/sink-hub.ts';
+import { Dashboard } from './dashboard.ts';
+import { Site } from './site.ts';
+
+const endpoint = await SinkEndpoint.start();
+const link = await startPoorLink(Number(new URL(endpoint.url).port));
+link.isDown = true;
+const sink = sinkToml('hook', endpoint.url, '["orders"]', 'dead_letter_topic = "dead"');
+const site = new Site(false, sink + bridgeTo(link.port, 'out = ["plant/#"]'));
+const ui = new Dashboard(site);
+
+afterAll(() => Promise.all([link.close(), endpoint.close()]));
+
+it("dismisses a bridge's losses", async () => {
+  await (await site.mqtt('meter')).publishAsync('plant/a', 'lost', { qos: 0 });
+  await ui.open('mqtt', { tab: 'bridges' });
+  await ui.sees('Undismissed losses: 1 at QoS 0 during outages');
+  await ui.click('Dismiss losses');
+  await ui.confirm('Dismiss losses');
+  await ui.page.getByText('Undismissed losses').waitFor({ state: 'detached' });
+});
+
+it("reviews a sink's dead letter, and sends its record again", async () => {
+  endpoint.answer = ({ body }) => (String(body).includes('refused') ? 422 : 200);
+  await site.api('topics', { topic: 'orders' });
+  for (const value of ['refused', 'accepted']) await site.api('topics/orders/records', { value });
+  await ui.open('sinks');
+  await ui.sees('1 dead letter');
+  await ui.click('Review');
+  await ui.sees('orders/0 offset 0');
+  endpoint.answer = () => 200;
+  await ui.confirm('Send again');
+  await expect.poll(() => endpoint.values).toEqual(['accepted', 'refused']);
+  await ui.page.getByText('1 dead letter').waitFor({ state: 'detached' });
+});
