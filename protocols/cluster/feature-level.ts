@@ -17,6 +17,8 @@ export const FEATURE_LEVELS = {
   'deferred-queues': 11,
   /** An older node refuses a bridge's view with `undismissed`. */
   'bridge-losses': 11,
+  /** An older node would cancel the redrive of a sink's dead-lettered record, and count it as lost when it leaves the log. */
+  'sink-dead-letters': 11,
 } as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;

@@ -546,7 +546,8 @@ async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> {
       givenUp > 0 && `${givenUp} rejected`,
     ].filter(Boolean);
     const counts = [
-      rejected.length > 0 && `${rejected.join(' and ')}, which "polylog sinks redrive ${name}" sends again`,
+      rejected.length > 0 &&
+        `${rejected.join(' and ')}, of which "polylog sinks redrive ${name}" sends the remembered ones again`,
       lost > topicDeleted && `${lost - topicDeleted} lost to retention or a limit`,
       topicDeleted > 0 && `${topicDeleted} in deleted topics`,
       unknown > 0 && 'an unknown number in a topic that was deleted while the sink was not running',

@@ -1,6 +1,7 @@
 // Copies one partition to a sink's target, in offset order. It keeps only an offset between attempts, and reads the
 // log again for each, so an outage of any length takes no memory.
 
+import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type {
   Hub,
   LossCounts,
@@ -485,7 +486,14 @@ export class PartitionCopier {
     const topic = this.#context.deadLetterTopicOf(this.partition);
     if (topic !== undefined)
       await writeDeadLetter(hub, topic, { sink: options.name, source: this.partition, record, reason });
-    this.undelivered.add(record.offset, error.summary, this.#context.isAtGivenUpLimit(), topic !== undefined);
+    if (topic === undefined || allowsFeature(hub.cluster, 'sink-dead-letters'))
+      this.undelivered.add(
+        record.offset,
+        error.summary,
+        this.#context.isAtGivenUpLimit(),
+        topic !== undefined,
+      );
+    else this.undelivered.forgottenLetterCount++;
     await this.#storeUndelivered(writer);
     await this.#jumpTo(writer, record.offset + 1);
     this.#sender.suspects.remove();

@@ -195,9 +195,10 @@ export class RunningSink {
 
   async #startWithRetries(onFailure: () => void): Promise<void> {
     const { hub, options, table, status, services } = this.#parts;
+    const counted = new Set<string>();
     for (let failures = 1; !this.#stopping.isCancelled; failures++) {
       try {
-        await initializeCursors(hub, options, table);
+        await initializeCursors(hub, options, table, counted);
         const { clock, log, cluster } = hub;
         const writer = await services.createWriter({
           sink: options,

@@ -27,8 +27,14 @@ export function matchesAny(patterns: readonly string[], name: string): boolean {
 /**
  * Applies `from` to the topics that the sink selects for the first time, and drops the cursors of deleted topics.
  * Afterwards, a partition without a cursor is newer than the sink and starts at offset 0. Throws if it must be retried.
+ * @param counted the deleted partitions whose losses an earlier attempt has added
  */
-export async function initializeCursors(hub: Hub, sink: SinkOptions, table: CursorTable): Promise<void> {
+export async function initializeCursors(
+  hub: Hub,
+  sink: SinkOptions,
+  table: CursorTable,
+  counted: Set<string>,
+): Promise<void> {
   const knownPatterns = table.patternsOf(sink.name);
   const hasNewPatterns = !isDeepStrictEqual(knownPatterns, sink.topics);
   const { multiNode } = hub.cluster;
@@ -49,11 +55,14 @@ export async function initializeCursors(hub: Hub, sink: SinkOptions, table: Curs
   }
   for (const partition of isCurrent ? table.partitionsOf(sink.name) : []) {
     if (hub.topics.getById(partition.topicId) !== undefined) continue;
+    changes.push([partition, null]);
+    const key = `${partition.topicId}/${partition.partition}`;
+    if (counted.has(key)) continue;
+    counted.add(key);
     // The topic was deleted while the sink was not running, so its end is unknown.
     const { lost = 0, deadLetters } = table.cursorOf(sink.name, partition)!;
     const losses = new Undelivered(table.givenUpOf(sink.name, partition), lost, deadLetters).afterDeletion(0);
     hub.losses.add({ kind: 'sink', name: sink.name }, { ...losses, unknown: 1 });
-    changes.push([partition, null]);
   }
   await table.write(sink.name, changes, hasNewPatterns ? sink.topics : undefined);
 }

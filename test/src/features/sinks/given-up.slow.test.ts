@@ -1,5 +1,6 @@
 // A sink remembers its rejected records, can send them again, and lists its losses.
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { CursorTable } from '../../../../src/features/sinks/cursor-table.ts';
 import { Undelivered } from '../../../../src/features/sinks/undelivered.ts';
 import { startCluster } from '../../../helpers/cluster.ts';
 import { startHub, type TestHub } from '../../../helpers/hub.ts';
@@ -162,6 +163,17 @@ it('lists no loss for a deleted topic that it has copied, unless it was not runn
   expect(await problemsOf(node.hub)).not.toContain('sink-dropping');
 });
 
+it('lists the records of a deleted topic once, although its start has to be repeated', async () => {
+  const node = await withRejects();
+  await reloadSinks(node.hub.broker, '');
+  await command(node.hub, 'topics delete plant');
+  const write = vi.spyOn(CursorTable.prototype, 'write').mockRejectedValueOnce(new Error('The disk is full'));
+  onTestFinished(() => write.mockRestore());
+  await reloadSinks(node.hub.broker, node.toml);
+  await node.until({ state: 'running' });
+  expect(await problemsOf(node.hub)).toContain(' 2 in deleted topics');
+});
+
 it('lists no loss for a deleted topic that it no longer selects', async () => {
   const node = await withRejects();
   const { broker } = node.hub;
@@ -247,3 +259,16 @@ it.each([
     await eventually(async () => expect(await problemsOf(other)).toContain('records: 21 in deleted topics.'));
   },
 );
+
+it('only counts dead letters while an older node could take their records for lost ones', async () => {
+  const endpoint = await startTarget();
+  const cluster = await startCluster({
+    toml: sinkToml('out', endpoint.url, '["plant"]', 'dead_letter_topic = "dead"'),
+  });
+  onTestFinished(() => cluster.stop());
+  await cluster.lowerFeatureLevel();
+  const owner = cluster.node(cluster.node(1).broker.sinks!.ownerOf('out'));
+  await publish(owner.broker.hub, 'plant', VALUES);
+  await untilView(owner.broker, 'out', { written: 3, lag: 0, undismissed: { deadLetters: 2 } });
+  expect(await command(owner, 'sinks redrive out')).toContain(': 0.');
+});

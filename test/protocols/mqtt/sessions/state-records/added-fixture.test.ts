@@ -83,6 +83,15 @@ it('reads and writes the session of a device that has only had empty client IDs'
   expect(encodeSession(session)).toEqual(nameless);
 });
 
+it('reads and writes the stamp of an interrupted connection', () => {
+  const [plain, stamped] = ['device-queue-4.txt', 'interrupted-session-1.txt'].map(
+    (name) => recordsOf(name)[0]!,
+  );
+  const { session } = decodeSession(stamped!);
+  expect(session).toEqual({ ...decodeSession(plain!).session, interruptedStamp: 3_665_920_000_000_007 });
+  expect(encodeSession(session)).toEqual(stamped);
+});
+
 it('reads the notes after the held commands', () => {
   const [held] = recordsOf('device-queue-2.txt');
   const record = decodeHeld(held!);
