@@ -165,6 +165,12 @@ const dashboard = await build({
   logLevel: 'warning',
 });
 
+// The dashboard's type check reads the hub's source, so it also accepts these. The browsers in `target` lack them.
+for (const { path: file, text } of dashboard.outputFiles) {
+  const [name] = /\bTemporal\.|\.(getOrInsert|withResolvers|toBase64|fromBase64)/.exec(text) ?? [];
+  if (name !== undefined) throw new Error(`${file} uses "${name}", which a supported browser lacks.`);
+}
+
 for (const output of [...command.outputFiles, ...dashboard.outputFiles]) writeIfChanged(output, 0o644);
 for (const output of launcher.outputFiles) writeIfChanged(output, 0o755);
 

@@ -205,8 +205,7 @@ export class LogPersistence {
   /** Writes the changes atomically. Writes for one client keep their order. */
   async #writeSubscriptions(id: string, changes: ReadonlyMap<string, SubscriptionChange>): Promise<void> {
     if (changes.size === 0) return;
-    const pending = this.#pendingChanges.get(id) ?? new Map<string, SubscriptionChange>();
-    this.#pendingChanges.set(id, pending);
+    const pending = this.#pendingChanges.getOrInsertComputed(id, () => new Map<string, SubscriptionChange>());
     for (const [topic, change] of changes) pending.set(topic, change);
     const records = [...changes].map(([topic, change]) => ({
       key: subscriptionKey(id, topic),

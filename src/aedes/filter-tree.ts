@@ -33,11 +33,7 @@ export class FilterTree<Value> {
   add(filter: string, value: Value): void {
     let node = this.#root;
     for (const level of filter.split(this.#syntax.separator)) {
-      let child = node.children.get(level);
-      if (child === undefined) {
-        child = newNode();
-        node.children.set(level, child);
-      }
+      const child = node.children.getOrInsertComputed(level, newNode);
       node = child;
     }
     node.values.push(value);

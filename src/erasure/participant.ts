@@ -106,12 +106,11 @@ export class Participant {
         obstacles.push(`${name} is not open`);
         continue;
       }
-      const work = job.work.get(partition) ?? {
+      const work = job.work.getOrInsertComputed(partition, () => ({
         cleanSegments: new WeakSet(),
         obstacle: undefined,
         retryAtMs: 0,
-      };
-      job.work.set(partition, work);
+      }));
       const erasure: LogErasure = {
         log,
         endOffset,

@@ -47,8 +47,9 @@ export async function recipientsOf(
   for (const [name, addedAtMs] of users.devices.added) {
     if (++count % NAMES_PER_STEP === 0) await yieldIfDue('queries', owner);
     const device = { name, clientId: name, listener: '', remoteAddress: '' };
-    const mayRead = readers.get(name) ?? access.allowsMqtt(device, 'read', mqttTopic, topic);
-    readers.set(name, mayRead);
+    const mayRead = readers.getOrInsertComputed(name, () =>
+      access.allowsMqtt(device, 'read', mqttTopic, topic),
+    );
     if (mayRead && addedAtMs <= addedByMs) members.push(name);
   }
   return members;

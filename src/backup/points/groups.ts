@@ -133,15 +133,14 @@ export class Groups {
     assert(this.#packs.isFlushed, 'no pack is divided while groups are measured');
     const groups = new Map<number, Group>();
     for (const [name, { group: id, length }] of this.#catalog.packs.entries) {
-      const group = groups.get(id) ?? {
+      const group = groups.getOrInsertComputed(id, () => ({
         id,
         packs: [],
         bytes: 0,
         liveBytes: 0,
         splitRuns: 0,
         firstRunId: this.nextId,
-      };
-      groups.set(id, group);
+      }));
       group.packs.push(name);
       group.bytes += length;
     }

@@ -104,16 +104,15 @@ class Network implements PeerNetwork {
   }
 
   #requestClientOf(nodeId: number): RequestClient {
-    let client = this.#requestClients.get(nodeId);
-    if (client === undefined) {
-      client = new RequestClient(
-        () => this.connect(nodeId, REQUEST_SERVICE),
-        this.#options.clock,
-        this.#options.arrivals,
-      );
-      this.#requestClients.set(nodeId, client);
-    }
-    return client;
+    return this.#requestClients.getOrInsertComputed(
+      nodeId,
+      () =>
+        new RequestClient(
+          () => this.connect(nodeId, REQUEST_SERVICE),
+          this.#options.clock,
+          this.#options.arrivals,
+        ),
+    );
   }
 
   async #requestLocally(method: string, request: unknown, timeoutMs: number): Promise<PeerResult<unknown>> {

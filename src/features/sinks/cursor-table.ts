@@ -56,8 +56,7 @@ export class CursorTable {
     const table = await hub.stateTable({
       topic: CURSOR_TOPIC,
       apply(partition, key, value) {
-        const entries = values.get(partition) ?? new Map<string, unknown>();
-        values.set(partition, entries);
+        const entries = values.getOrInsertComputed(partition, () => new Map<string, unknown>());
         applyRecord(entries, key.toString(), value === null ? undefined : JSON.parse(value.toString()));
       },
       onState(partition, state) {

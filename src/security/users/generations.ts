@@ -133,8 +133,7 @@ export class UserGenerations {
     for (const [key, names] of this.#declaredEntries.entries) {
       const nodeId = Number.parseInt(key, 10);
       if (nodeId === this.#nodeId || this.#context.isMember?.(nodeId) !== true) continue;
-      const nameSet = this.#nameSets.get(names) ?? new Set(names);
-      this.#nameSets.set(names, nameSet);
+      const nameSet = this.#nameSets.getOrInsertComputed(names, () => new Set(names));
       if (nameSet.has(name)) return true;
     }
     return false;

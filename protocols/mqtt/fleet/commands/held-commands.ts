@@ -105,7 +105,7 @@ export class HeldCommands {
     if (this.#isStopped || !this.#hasRoom(isDue)) return false;
     const { stamp, wasOffline } = record;
     const { topicName: topic, qos } = record.message;
-    const unsent = { wasSent: false, isUnrepeatable: false, sends: 0, waits: 0, isAtQos0: qos === 0 };
+    const unsent = { wasSent: false, isUnrepeatable: false, sends: 0, waits: 0 };
     const command = { ...positionOfOrigin(record), ...unsent };
     this.#entries.push({ command, topic, qos, stamp, wasOffline, isDue, isAnnounced: false });
     this.#recount();

@@ -67,14 +67,9 @@ export class Qos2Recovery {
       : this.#clock.setTimer(CHECKPOINT_INTERVAL_MS, () => void this.#periodicCheckpoint());
     if (this.#checkpointOffset(partition) !== undefined) return undefined;
     const { topicId } = partition;
-    let checkpointWrite = this.#initialCheckpointWrites.get(topicId);
-    if (checkpointWrite === undefined) {
-      checkpointWrite = this.#createCheckpoints(topicId).finally(() =>
-        this.#initialCheckpointWrites.delete(topicId),
-      );
-      this.#initialCheckpointWrites.set(topicId, checkpointWrite);
-    }
-    return checkpointWrite;
+    return this.#initialCheckpointWrites.getOrInsertComputed(topicId, () =>
+      this.#createCheckpoints(topicId).finally(() => this.#initialCheckpointWrites.delete(topicId)),
+    );
   }
 
   /** The offset at which a recovery scan would start; Infinity if the topic was deleted. */
@@ -256,9 +251,9 @@ export class Qos2Recovery {
         for (const { clientId, sessionNumber, packetId } of readPublishes(cursor, range)) {
           const { offset } = cursor;
           if (offset < fromOffset || !this.#mayHaveSession(clientId)) continue;
-          const publishes = recoveredPublishes.get(clientId) ?? [];
-          publishes.push({ sessionNumber, publish: { packetId, topicId, partition: index, offset } });
-          recoveredPublishes.set(clientId, publishes);
+          recoveredPublishes
+            .getOrInsert(clientId, [])
+            .push({ sessionNumber, publish: { packetId, topicId, partition: index, offset } });
         }
     } catch (error) {
       if (!(error instanceof UnreadableLog)) throw error;

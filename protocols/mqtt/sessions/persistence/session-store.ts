@@ -108,7 +108,7 @@ export interface SessionContents {
   readonly interruptedStamp?: StoredSession['interruptedStamp'];
   readonly held?: StoredDelivery['held'];
   readonly notes?: StoredDelivery['notes'];
-  /** See {@link hasUsedName}. Release 0.10.0 omits it. */
+  /** See {@link hasUsedName}. */
   readonly hasUsedName?: boolean | undefined;
 }
 

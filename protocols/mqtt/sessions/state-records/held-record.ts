@@ -10,7 +10,7 @@
 //   value: version = 1; 0; topics
 //
 // Each reads as a chunk without subscriptions. The first is valid only while the delivery record has a flag, and the
-// others only while the first counts them. Release 0.10.0 ignores that count and the claims, and its first write drops them.
+// others only while the first counts them.
 import { STAMPS_PER_MS } from '../../../../storage/base/wall-time.ts';
 import { type LogPosition, openRecord, readList, readPositions, writePositions } from './log-positions.ts';
 import { type RecordParser, RecordWriter } from './record-bytes.ts';
@@ -23,7 +23,8 @@ export const HELD_MAX = 4096;
 const VERSION = 1;
 const FIELDS = 6;
 const EXEMPTION_FIELDS = 4;
-const FLAG = { WAS_SENT: 1, UNREPEATABLE: 2, AT_QOS_0: 4 } as const;
+/** Earlier releases also set the bit 4, which is ignored. */
+const FLAG = { WAS_SENT: 1, UNREPEATABLE: 2 } as const;
 
 export interface HeldCommand extends LogPosition {
   /** The device may have it. */
@@ -34,8 +35,6 @@ export interface HeldCommand extends LogPosition {
   readonly sends: number;
   /** The connections that have subscribed, and were lost without a filter for it. */
   readonly waits: number;
-  /** It was published at QoS 0. Only release 0.10.0 needs this. */
-  readonly isAtQos0?: boolean | undefined;
 }
 
 /** The log ends at which a device subscribed to a filter, while commands waited. */
@@ -82,15 +81,11 @@ export function encodeHeld({ held: commands = [], notes }: HeldRecord): Buffer {
   writer.byte(VERSION);
   writer.integer(0);
   writer.integer(commands.length);
-  for (const { topicId, partition, offset, wasSent, isUnrepeatable, sends, waits, isAtQos0 } of commands) {
+  for (const { topicId, partition, offset, wasSent, isUnrepeatable, sends, waits } of commands) {
     writer.topicId(topicId);
     writer.integer(partition);
     writer.integer(offset);
-    writer.byte(
-      (wasSent ? FLAG.WAS_SENT : 0) |
-        (isUnrepeatable ? FLAG.UNREPEATABLE : 0) |
-        (isAtQos0 ? FLAG.AT_QOS_0 : 0),
-    );
+    writer.byte((wasSent ? FLAG.WAS_SENT : 0) | (isUnrepeatable ? FLAG.UNREPEATABLE : 0));
     writer.integer(sends);
     writer.integer(waits);
   }
@@ -200,7 +195,6 @@ export function decodeHeld(
       isUnrepeatable: (flags & FLAG.UNREPEATABLE) !== 0,
       sends: parser.integer(),
       waits: parser.integer(),
-      ...((flags & FLAG.AT_QOS_0) !== 0 && { isAtQos0: true }),
     };
   });
   if (parser.remaining === 0) return { held };

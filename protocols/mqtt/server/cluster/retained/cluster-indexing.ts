@@ -206,8 +206,10 @@ export class ClusterIndexing implements RetainedIndexing {
   }
 
   #catchUp(scope: Scope): Promise<void> {
-    const work = this.#catchUps.get(scope) ?? new CoalescedWork(() => this.#indexChanges(scope));
-    this.#catchUps.set(scope, work);
+    const work = this.#catchUps.getOrInsertComputed(
+      scope,
+      () => new CoalescedWork(() => this.#indexChanges(scope)),
+    );
     return work.run();
   }
 

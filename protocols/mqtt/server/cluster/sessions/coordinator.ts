@@ -360,8 +360,7 @@ export class Coordinator {
       return Number.POSITIVE_INFINITY;
     }
     const { hub, multiNode } = this.#options;
-    const sinceMs = this.#graceSinceMs.get(holder) ?? hub.clock.now();
-    this.#graceSinceMs.set(holder, sinceMs);
+    const sinceMs = this.#graceSinceMs.getOrInsertComputed(holder, () => hub.clock.now());
     return correctedMs(hub.clock, sinceMs) + multiNode.leaseTtlMs;
   }
 

@@ -57,8 +57,7 @@ export class HolderNodes {
     }
     if (reply?.isPublishing === false) return false;
     const nowMs = this.#hub.clock.monotonic();
-    const sinceMs = this.#awaitedSinceMs.get(holder) ?? nowMs;
-    this.#awaitedSinceMs.set(holder, sinceMs);
+    const sinceMs = this.#awaitedSinceMs.getOrInsert(holder, nowMs);
     return nowMs - sinceMs < PUBLISHES_WAIT_MS;
   }
 

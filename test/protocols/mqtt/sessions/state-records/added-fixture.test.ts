@@ -96,14 +96,19 @@ it('reads the notes after the held commands', () => {
   const [held] = recordsOf('device-queue-2.txt');
   const record = decodeHeld(held!);
   expect(record).toMatchObject({
-    held: [{ partition: 1, offset: 300, waits: 1, isAtQos0: true }],
+    held: [{ partition: 1, offset: 300, waits: 1 }],
     notes: {
       owedTopics: ['commands/pump'],
       declinedFilters: ['commands/@all/#'],
       oversized: { bytes: 1024, ends: [{ partition: 1, offset: 309 }] },
     },
   });
-  expect(encodeHeld(record)).toEqual(held);
+  // Only the ignored flag differs.
+  const encoded = encodeHeld(record);
+  expect([encoded.length, [...held!].map((byte, at) => byte ^ encoded[at]).filter(Boolean)]).toEqual([
+    held!.length,
+    [4],
+  ]);
   expect(decodeSubscriptions(held!)).toEqual([]);
 });
 
