@@ -103,16 +103,19 @@ it('revokes a token, and edits and deletes a user and a rule', async () => {
   await ui.confirm('Cancel');
   await ui.click('Edit', ui.row(HTML));
   await ui.fill({ Role: 'viewer' });
-  await ui.confirm('Save');
+  await ui.click('Save');
+  await ui.sees('first role needs a new password');
+  await ui.fill({ Password: 'a longer password' });
+  await ui.click('Save');
+  await ui.confirm('Change password');
   await ui.sees(`${HTML} viewer set API 0`);
   await ui.click('Delete', ui.row(HTML));
+  await ui.sees('It also deletes 1 access rule.');
   await ui.confirm('Delete');
   await ui.seesColumn(1, ['admin', 'operator', 'viewer']);
   await ui.click('Rules');
-  for (const user of [HTML, 'acme']) {
-    await ui.click('Delete', ui.row(user));
-    await ui.confirm('Delete');
-  }
+  await ui.click('Delete', ui.row('acme'));
+  await ui.confirm('Delete');
   await ui.sees('No access rules');
 });
 

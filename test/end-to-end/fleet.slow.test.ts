@@ -1,4 +1,5 @@
 // Runs a hub from the files of `polylog init --fleet`, with the logins of `polylog devices add`.
+import { hashPassword } from '../../src/security/users/hashing.ts';
 import '../helpers/preload.ts';
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -151,8 +152,12 @@ describe('denials', () => {
     );
 
     writeFileSync(pathOf('guest.password'), 'secret');
-    await broker.hub.users.put(TEST_ACTOR, 'guest', { password: 'secret' }, 'create');
-    await broker.hub.users.put(TEST_ACTOR, 'guest', { role: 'viewer' }, 'update');
+    await broker.hub.users.put(
+      TEST_ACTOR,
+      'guest',
+      { passwordHash: await hashPassword('secret'), role: 'viewer' },
+      'create',
+    );
     await polylog('access deny guest read --mqtt old/#');
     for (const path of ['problems', 'mqtt/devices/stray']) {
       const text = await (await http('guest', `/api/v1/${path}`)).text();

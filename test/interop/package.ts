@@ -11,8 +11,8 @@ import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import type { InteropCase } from './case.ts';
 
 const repository = join(import.meta.dirname, '..', '..');
-/** Catches files or dependencies that are packed by mistake. The package has about 5.4 MiB. */
-const PACKED_BYTES_MAX = 5.7 * 2 ** 20;
+/** Catches files or dependencies that are packed by mistake. The package has about 5.7 MiB. */
+const PACKED_BYTES_MAX = 6 * 2 ** 20;
 const INSTALL_MS = 300_000;
 /** Moves the listeners of the default configuration to free ports. */
 const FREE_PORTS = ['kafka', 'mqtt', 'mqtt-ws', 'admin'].flatMap((name) => [
@@ -62,11 +62,15 @@ aedes.publish({ topic: 'yard/gate', payload: 'open', qos: 1 }, async (error) => 
 `;
 
 export const packageCases: readonly InteropCase[] = [
-  installCase('a tarball packed in an unbuilt clone', pack),
+  installCase('a tarball packed in an unbuilt clone', pack, '--ignore-scripts'),
   installCase('a git URL', async (clone) => `git+${pathToFileURL(clone)}`),
 ];
 
-function installCase(source: string, specifierOf: (clone: string) => Promise<string>): InteropCase {
+function installCase(
+  source: string,
+  specifierOf: (clone: string) => Promise<string>,
+  ...flags: string[]
+): InteropCase {
   return {
     name: `npm install from ${source}: the command bridges Kafka to MQTT, and the library type-checks and runs, also beside aedes`,
     needs: [],
@@ -79,7 +83,7 @@ function installCase(source: string, specifierOf: (clone: string) => Promise<str
         await cloneWorkingTree(clone);
         mkdirSync(project);
         writeFileSync(join(project, 'package.json'), '{ "private": true, "type": "module" }\n');
-        await npm(project, 'install', '--omit=dev', await specifierOf(clone));
+        await npm(project, 'install', '--omit=dev', ...flags, await specifierOf(clone));
         await checkCommand(project);
         await checkSystemdUnit(project);
         await checkLibrary(project);
@@ -121,6 +125,7 @@ async function npm(workingDirectory: string, ...args: string[]): Promise<string>
   const { code, stdout } = await child.finished;
   equal(code, 0, child.output);
   doesNotMatch(child.output, /EBADENGINE/);
+  if (args[0] === 'pack' || args.includes('--ignore-scripts')) doesNotMatch(child.output, /install-scripts/);
   return `${stdout}`;
 }
 

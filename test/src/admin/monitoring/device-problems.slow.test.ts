@@ -1,4 +1,5 @@
 // The problems of devices that cannot connect or that write too much, on one node and as another node of a cluster lists them.
+
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import net from 'node:net';
@@ -10,6 +11,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { firstAuthorityExpiry } from '../../../../protocols/net/authority-expiry.ts';
 import { readTlsFiles } from '../../../../protocols/net/tls-files.ts';
 import { createLocalCa, serverRequest } from '../../../../src/cli/init/local-ca.ts';
+import { hashPassword } from '../../../../src/security/users/hashing.ts';
 import { createCertificates } from '../../../helpers/certificates.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { connect, publish } from '../../../helpers/mqtt-operations.ts';
@@ -119,8 +121,12 @@ describe.each(MODES)('%s', (mode) => {
     const bob = await connect(site.port('mqtt'), credentials('bob'));
     for (let count = 0; count < 3; count++) await publish(bob, 'plant/bob', { payload: Buffer.from(value) });
     expect((await site.post('/api/v1/topics/plant/records', { value })).ok).toBe(true);
-    await site.hub.users.put(TEST_ACTOR, 'etl', { password: 'secret' }, 'create');
-    await site.hub.users.put(TEST_ACTOR, 'etl', { role: 'operator' }, 'update');
+    await site.hub.users.put(
+      TEST_ACTOR,
+      'etl',
+      { passwordHash: await hashPassword('secret'), role: 'operator' },
+      'create',
+    );
     await Promise.all(site.brokers.map(({ hub }) => hub.cluster.sync()));
     const producer = new Kafka({
       brokers: [`127.0.0.1:${site.port('kafka')}`],

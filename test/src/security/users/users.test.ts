@@ -99,7 +99,7 @@ describe('logins', () => {
 
 describe('run-time users', () => {
   test('a new password ends connections and exchanges in progress, but a new role does not', async () => {
-    await put('valve', { password: SECRET });
+    await put('valve', { password: SECRET, role: 'operator' });
     const client = await connectAsync({
       host: '127.0.0.1',
       port: running.port('mqtt'),
