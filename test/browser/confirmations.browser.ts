@@ -79,7 +79,7 @@ it.each([
   await ui.open('topics', { topic: 'door' });
   await ui.click('Delete topic');
   await ui.sees('New subscribers still receive its 2 retained messages');
-  await ui.fill({ 'Also clear the retained messages': clears });
+  if (clears) await ui.fill({ 'Also clear the retained messages': true });
   await ui.confirm('Delete topic');
   expect((await site.api('mqtt/retained?filter=door/%23')).items.map(({ topic }) => topic)).toEqual(left);
 });
