@@ -483,8 +483,9 @@ export class LocalSessions implements Sessions {
             });
       if (failure === undefined) return;
       const received = durable.hasReceivedQos2 ? withoutBitmap(durable.received.snapshot()) : undefined;
-      // The final changes always include the session record.
-      this.#keepUnstored(clientId, { session: changes.session!, received }, failure);
+      // The final changes always include the session record. The retry stores it without the session's progress.
+      const interrupted = { ...changes.session!, interruptedStamp: this.#hub.arrivals.next() };
+      this.#keepUnstored(clientId, { session: interrupted, received }, failure);
     };
     const finalWrite = write().finally(() => {
       this.#finalWrites.delete(clientId);

@@ -144,6 +144,7 @@ export class SessionStore {
   readonly applied = new Map<string, AppliedChange>();
   /** By device name; see fleet/commands/deferred-queues.ts. */
   readonly deferredStarts = new Map<string, readonly LogPosition[]>();
+  readonly #arrivals: Hub['arrivals'];
   readonly #log: Logger;
   readonly #cache: RecordCache;
   readonly #bases: CursorBases;
@@ -222,7 +223,8 @@ export class SessionStore {
     write: (filter, changes) => this.#writeGroup(filter, changes),
   };
 
-  private constructor({ log, clock, users }: Hub, cacheBytes: number) {
+  private constructor({ log, clock, users, arrivals }: Hub, cacheBytes: number) {
+    this.#arrivals = arrivals;
     this.#cache = new RecordCache(cacheBytes);
     this.#bases = new CursorBases(cacheBytes);
     this.#log = log;
@@ -322,7 +324,7 @@ export class SessionStore {
     );
     if (sessionValue === undefined) return undefined;
     const { session: decoded, subscriptions } = decodeSession(sessionValue);
-    const session = this.#afterCrash(decoded);
+    const session = this.#afterInterruption(decoded, entry);
     const delivery = deliveryValue === undefined ? NO_DELIVERY : decodeDelivery(deliveryValue);
     const baseId = baseHead && snapshotIdOf(baseHead);
     const snapshot =
@@ -417,15 +419,16 @@ export class SessionStore {
     const [value] = await this.#readValues(partition, entry, [
       { offset: entry.sessionOffset, kind: 'session' },
     ]);
-    return value && this.#afterCrash(decodeSession(value).session);
+    return value && this.#afterInterruption(decodeSession(value).session, entry);
   }
 
-  /** On a single node, a session that is taken up while its record says "connected" was interrupted by a crash. */
-  #afterCrash(session: StoredSession): StoredSession {
-    const interruptedStamp = this.#openedStamp;
-    return session.disconnectedAtMs < 0 && interruptedStamp !== undefined
-      ? { ...session, interruptedStamp }
-      : session;
+  /**
+   * On a single node, a session that is taken up while its record says "connected" was interrupted by a crash. If the
+   * index knows of a disconnection, its final write has failed instead.
+   */
+  #afterInterruption(session: StoredSession, { disconnectedAtMs }: IndexEntry): StoredSession {
+    if (session.disconnectedAtMs >= 0 || this.#openedStamp === undefined) return session;
+    return { ...session, interruptedStamp: disconnectedAtMs < 0 ? this.#openedStamp : this.#arrivals.latest };
   }
 
   /** Like {@link readForUpdate}, for the session record alone. */
