@@ -196,7 +196,7 @@ describe('the admin port', () => {
   });
 
   it.each([
-    ['/api/v1/topics/good/offsets?at=1764000000', 400],
+    ['/api/v1/topics/good/offsets?at=17640000000', 400],
     ['/api/v1/topics/good/offsets?at=yesterday', 400],
     ['/api/v1/topics/missing/offsets', 404],
     ['/api/v1/topics/%00/offsets', 404],

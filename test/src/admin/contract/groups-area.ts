@@ -46,7 +46,7 @@ export const groupsArea: Area = {
         },
         { ...reset('busy', { to: 'earliest' }), rejected: [409, 'group_not_empty', 'group'] },
         { ...reset('g', { to: 'yesterday' }), rejected: [400, 'invalid_request', 'to'] },
-        { ...reset('g', { to: 'time:1764000000' }), rejected: [400, 'invalid_request', 'to'] },
+        { ...reset('g', { to: 'time:17640000000' }), rejected: [400, 'invalid_request', 'to'] },
         { ...reset('g', { to: 'offset:-1' }), rejected: [400, 'invalid_request', 'to'] },
         { ...reset('g', { to: 'latest', topics: ['none'] }), rejected: [404, 'not_found', 'topic'] },
         { ...reset('g', { to: 'latest', topics: ['hidden'] }), rejected: [403, 'forbidden'] },

@@ -28,7 +28,7 @@ export const recordsArea: Area = {
         rejected(`${PATH}/hidden/records`, 403, 'forbidden'),
         rejected(`${READ}?partition=7`, 404, 'not_found', 'partition'),
         rejected(`${READ}?from=yesterday`, 400, 'invalid_request', 'from'),
-        rejected(`${READ}?to=@1764000000`, 400, 'invalid_request', 'to'),
+        rejected(`${READ}?to=@17640000000`, 400, 'invalid_request', 'to'),
         rejected(`${READ}?limit=0`, 400, 'invalid_request', 'limit'),
         rejected(`${READ}?isolation=none`, 400, 'invalid_request', 'isolation'),
         rejected(`${READ}?valueEncoding=hex`, 400, 'invalid_request', 'valueEncoding'),

@@ -145,7 +145,7 @@ export const topicsArea: Area = {
         rejected(`${PATH}/a/offsets?partition=-1`, 400, 'invalid_request', 'partition'),
         rejected(`${PATH}/a/offsets?at=yesterday`, 400, 'invalid_request', 'at'),
         rejected(`${PATH}/a/offsets?at=`, 400, 'invalid_request', 'at'),
-        rejected(`${PATH}/a/offsets?at=1764000000`, 400, 'invalid_request', 'at'),
+        rejected(`${PATH}/a/offsets?at=17640000000`, 400, 'invalid_request', 'at'),
         rejected(`${PATH}/a/offsets?at=${'latest,'.repeat(16)}latest`, 400, 'invalid_request', 'at'),
         rejected(`${PATH}/hidden/offsets`, 403, 'forbidden'),
         rejected(`${PATH}/%zz/offsets`, 400, 'invalid_request', 'path'),
