@@ -40,7 +40,7 @@ const newRuleSchema = z
     examples: [{ user: '*', effect: 'allow', operations: ['write'], kind: 'mqtt', name: 'plant/{user}/#' }],
   });
 
-const ruleSchema = z
+export const ruleSchema = z
   .strictObject({
     id: z.string(),
     source: sourceSchema,
@@ -209,6 +209,6 @@ function withCreation(hub: Hub, subject: Principal, topic: string, write: Access
   };
 }
 
-function ruleItem({ addedAtMs: _addedAtMs, ...rule }: AccessRuleView): RuleItem {
+export function ruleItem({ addedAtMs: _addedAtMs, ...rule }: AccessRuleView): RuleItem {
   return { ...rule, operations: [...rule.operations], ...(reservesName(rule) && { reserves: true }) };
 }

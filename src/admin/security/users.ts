@@ -1,7 +1,6 @@
 // Routes that manage users and their API tokens.
 import * as z from 'zod';
 import type { Hub, Principal, TokenView, UserView } from '../../../protocols/port/index.ts';
-import { reservesName } from '../../config/definitions/access-rule.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
@@ -15,6 +14,7 @@ import {
 } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { CHANGE_ERRORS, requireSuccess } from './errors.ts';
+import { type RuleItem, ruleItem, ruleSchema } from './rules.ts';
 
 const name = z.string().min(1).max(1024);
 const userParams = z.strictObject({ name });
@@ -69,12 +69,20 @@ const newUserSchema = z
   })
   .meta({ id: 'NewUser', description: 'A user to create.' });
 
+const deletionSchema = z
+  .strictObject({ deletedRules: z.array(ruleSchema), keptRules: z.array(ruleSchema) })
+  .meta({
+    id: 'UserDeletion',
+    description: 'The rules that named the user. A new user of its name gets the kept ones.',
+  });
+
 const userPage = pageSchema(userSchema, 'UserPage', 'A page of users, by name.');
 const tokenPage = pageSchema(tokenSchema, 'TokenPage', "All of a user's tokens.");
 const readConfig = { role: 'admin', errorCodes: ['not_found'] } as const;
 const changeConfig = { role: 'admin', errorCodes: ['not_found', ...CHANGE_ERRORS] } as const;
 
 export type UserItem = z.output<typeof userSchema>;
+export type UserDeletion = z.output<typeof deletionSchema>;
 export type TokenItem = z.output<typeof tokenSchema>;
 export type CreatedToken = z.output<typeof createdTokenSchema>;
 
@@ -167,15 +175,20 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
         external: booleanQuery(
           'With true, ends the connections, sessions and wills of a user of the login service, a JWT or a certificate.',
         ),
+        rules: booleanQuery('With true, the response lists the deleted and the kept rules.'),
       }),
-      response: { 204: z.null().meta({ description: 'The user was deleted.' }), ...errorResponses },
+      response: {
+        200: deletionSchema,
+        204: z.null().meta({ description: 'The user was deleted.' }),
+        ...errorResponses,
+      },
     },
-    handler: async ({ principal, params: { name }, query: { external } }, reply) => {
-      if (!external) await deleteAllowRules(hub, principal, name);
+    handler: async ({ principal, params: { name }, query: { external, rules } }, reply) => {
+      const deletedRules = external ? [] : await deleteAllowRules(hub, principal, name);
       requireSuccess(
         await (external ? hub.users.removeExternal(principal, name) : hub.users.remove(principal, name)),
       );
-      return reply.code(204).send(null);
+      return rules ? { deletedRules, keptRules: rulesOf(hub, name) } : reply.code(204).send(null);
     },
   });
 
@@ -228,16 +241,18 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
  * Keeps a later user of this name from inheriting them. They go first, so that an interrupted request can be repeated.
  * A device keeps its rules, because its name is blocked and its removal can be undone.
  */
-async function deleteAllowRules({ users, rules }: Hub, actor: Principal, name: string): Promise<void> {
-  if (users.get(name)?.source !== 'runtime' || users.devices.added.has(name)) return;
-  const ids = rules
-    .list()
-    .filter(
-      (rule) =>
-        rule.user === name && rule.source === 'runtime' && rule.effect === 'allow' && !reservesName(rule),
-    )
-    .map(({ id }) => id);
-  if (ids.length > 0) requireSuccess(await rules.remove(actor, ids));
+async function deleteAllowRules(hub: Hub, actor: Principal, name: string): Promise<RuleItem[]> {
+  if (hub.users.get(name)?.source !== 'runtime' || hub.users.devices.added.has(name)) return [];
+  const deleted = rulesOf(hub, name).filter(
+    (rule) => rule.source === 'runtime' && rule.effect === 'allow' && !rule.reserves,
+  );
+  const ids = deleted.map(({ id }) => id);
+  if (ids.length > 0) requireSuccess(await hub.rules.remove(actor, ids));
+  return deleted;
+}
+
+function rulesOf({ rules }: Hub, name: string): RuleItem[] {
+  return rules.list().flatMap((rule) => (rule.user === name ? ruleItem(rule) : []));
 }
 
 function tokenItem({ id, label, createdAtMs, expiresAtMs }: TokenView): TokenItem {

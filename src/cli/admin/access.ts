@@ -256,10 +256,6 @@ function ruleCells({
   ];
 }
 
-export async function rulesOfUser(admin: AdminClient, user: string): Promise<RuleItem[]> {
-  return Array.fromAsync(admin.items<RuleItem>(`${RULES_PATH}?user=${encodeURIComponent(user)}`));
-}
-
 export function ruleTable(rules: readonly RuleItem[], columns: number | undefined): string {
   return table(HEADINGS, rules.map(itemCells), columns);
 }

@@ -3,7 +3,7 @@ import { type Command, Option } from 'commander';
 import type { Role } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import type { RuleItem } from '../../admin/security/rules.ts';
-import type { UserItem } from '../../admin/security/users.ts';
+import type { UserDeletion, UserItem } from '../../admin/security/users.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { readNewPassword } from '../credentials/password.ts';
@@ -18,7 +18,7 @@ import {
 } from '../subcommands.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import type { Cell } from '../terminal/table.ts';
-import { rulesOfUser, ruleTable } from './access.ts';
+import { ruleTable } from './access.ts';
 import { readImportFile, rejectInvalidLines } from './import-file.ts';
 import { addTokenCommands, userPath } from './tokens.ts';
 
@@ -113,18 +113,14 @@ async function deleteUser(
     await admin.request('DELETE', `${userPath(name)}?external=true`);
     return print(io, options, { deleted: name }, () => `Ended any sessions of user ${name}.\n`);
   }
-  const before = await rulesOfUser(admin, name);
-  await admin.request('DELETE', userPath(name));
-  // An administrator who has deleted itself cannot ask again.
-  const keptRules = before.length === 0 ? [] : await rulesOfUser(admin, name).catch(() => undefined);
-  const deletedRules = keptRules && before.filter(({ id }) => !keptRules.some((rule) => rule.id === id));
+  const rules = await admin.request<UserDeletion | undefined>('DELETE', `${userPath(name)}?rules=true`);
   const section = (title: string, rules: readonly RuleItem[] = []): string =>
     rules.length === 0 ? '' : `${title}:\n${ruleTable(rules, io.columns)}`;
-  print(io, options, { deleted: name, deletedRules, keptRules }, () =>
+  print(io, options, { deleted: name, ...rules }, () =>
     [
       `Deleted user ${name}.\n`,
-      section('Deleted rules', deletedRules),
-      section('Rules that remain, and apply to a new user of this name', keptRules),
+      section('Deleted rules', rules?.deletedRules),
+      section('Rules that remain, and apply to a new user of this name', rules?.keptRules),
     ].join(''),
   );
 }

@@ -66,7 +66,7 @@ describe.each(['one node', 'replicated'] as const)('%s', { timeout: 90_000 }, (m
       'access deny ann read --topic secrets',
     );
     expect(await succeed(fleet, 'users delete ann')).toMatch(
-      /^Deleted user ann\.\nDeleted rules:.*readings.*Rules that remain.*desk.*\$share\/backend/s,
+      /^Deleted user ann\.\nDeleted rules:.*readings.*Rules that remain(?=.*desk)(?=.*\$share\/backend)/s,
     );
     expect(await rulesOf('ann')).toEqual(['$share/backend', 'declared/#', 'desk', 'secrets']);
     await create(fleet, { name: 'ann', password: PASSWORD });

@@ -61,7 +61,7 @@ export const securityArea: Area = {
       invalid: [{ ...rejected(`${USERS}/viewer`, 409, 'declared'), body: { role: 'admin' } }],
     },
     'DELETE /api/v1/users/{name}': {
-      valid: [{ path: `${USERS}/a%2Fb`, status: 204 }],
+      valid: [{ path: `${USERS}/a%2Fb`, status: 204 }, `${USERS}/outsider?external=true&rules=true`],
       invalid: [rejected(`${USERS}/a%2Fb`, 404, 'not_found')],
     },
     'GET /api/v1/users/{name}/tokens': { valid: [`${USERS}/holder/tokens`], invalid: [] },
