@@ -26,7 +26,7 @@ import { cutLog, type LogCut } from './log-cut.ts';
 const READ_BYTES = 256 * 1024;
 const CHECKPOINT_BYTES_MAX = 1024 * 1024;
 
-export type SegmentFeature = Exclude<FormatFeature, 'volumes' | 'trial' | 'erasure' | 'customers'>;
+export type SegmentFeature = Extract<FormatFeature, 'compression' | 'merged-epochs'>;
 
 export interface SnapshotFile {
   /** Relative to the data directory, with forward slashes. */

@@ -7,6 +7,8 @@ export const FORMAT_FEATURES = [
   'trial',
   'erasure',
   'customers',
+  'customer-names',
+  'deferred-queues',
 ] as const;
 
 export type FormatFeature = (typeof FORMAT_FEATURES)[number];

@@ -1,7 +1,7 @@
 // Records that a device's addition or removal has been applied to its client ID, so that neither is repeated.
 //
 //   value: version = 1; 1 for a removal, otherwise 0; the user's generation at the addition;
-//          optionally the positions at which a deferred queue starts, which release 0.11.0 ignores
+//          optionally the positions at which a deferred queue starts
 import { type LogPosition, openRecord, readPositions, writePositions } from './log-positions.ts';
 import { RecordWriter } from './record-bytes.ts';
 
