@@ -71,9 +71,13 @@ function withAllDeletions(before: Logins, latest: Logins): Logins {
     if (Number(generation ?? 0) > Number(logins.get(key) ?? 0)) logins.set(key, generation);
   };
   for (const [key, value] of before) if (key.startsWith(GENERATIONS_PREFIX)) raise(key, value);
-  for (const [name, { source }] of usersOf(before))
-    if (source === 'runtime' && !latest.has(USERS_PREFIX + name) && !latest.has(GENERATIONS_PREFIX + name))
+  for (const [name, { source, removedAtMs, createdAfter = 0 }] of usersOf(before)) {
+    if (source === 'file' || removedAtMs !== undefined || latest.has(GENERATIONS_PREFIX + name)) continue;
+    const user = latest.get(USERS_PREFIX + name) as StoredUser | undefined;
+    if (user === undefined || user.removedAtMs !== undefined)
       raise(GENERATIONS_PREFIX + name, latest.get(`${GENERATIONS_PREFIX}*`));
+    else if ((user.createdAfter ?? 0) > createdAfter) raise(GENERATIONS_PREFIX + name, user.createdAfter);
+  }
   return logins;
 }
 

@@ -98,6 +98,11 @@ export class UserGenerations {
     return this.of(name) || this.of(FORGOTTEN);
   }
 
+  /** The highest generation whose entry has been dropped. */
+  get forgotten(): number | undefined {
+    return this.#generations.entries.get(FORGOTTEN);
+  }
+
   /** Calls the listener after a generation has risen. Returns a function that unsubscribes. */
   onChange(listener: (names: readonly string[]) => void): () => void {
     this.#listeners.add(listener);

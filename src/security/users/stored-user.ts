@@ -34,6 +34,8 @@ export const storedUserSchema = z.object({
   /** Whether a device has logged in with the password that a change gave it. */
   isUsed: z.boolean().optional(),
   tokens: z.array(storedTokenSchema),
+  /** The highest forgotten generation at the user's creation. A restore tells it from a former user of the name by this. */
+  createdAfter: z.number().optional(),
   /** Marks the user as a device. */
   addedAtMs: z.number().optional(),
   /** Makes the entry the tombstone of a removed device. */

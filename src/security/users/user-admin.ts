@@ -129,7 +129,8 @@ export class HubUserAdmin implements UserAdmin {
       const unproven = firstRoleProblem(before, change);
       if (unproven !== undefined) return { error: 'invalid', field: 'password', message: unproven };
       outdated = outdatedMechanism(before, scram);
-      return weakness === undefined ? { ...after, addedAtMs } : { error: 'invalid', message: weakness };
+      if (weakness !== undefined) return { error: 'invalid', message: weakness };
+      return { ...after, addedAtMs, ...(!before && { createdAfter: this.#parts.generations.forgotten }) };
     });
     if (error !== undefined) return error;
     if (outdated !== undefined) log.warn('scram-credential-removed', { user: name, mechanism: outdated });

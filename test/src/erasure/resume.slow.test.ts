@@ -155,8 +155,8 @@ test.for(MODES)('no restore brings erased records back (%s)', { timeout: 240_000
   });
   expect(await recordsOf(fromLater.nodes[0])).toEqual(withLater);
   await fromLater.stop();
-  for (let attempt = 0; attempt < 2; attempt++) {
-    const fromEarlier = await restore(earlier);
+  for (const point of [earlier, `${earlier} --old-logins`]) {
+    const fromEarlier = await restore(point);
     expect(await recordsOf(fromEarlier.nodes[0])).toEqual(expected);
     await publishLater(fromEarlier);
     expect(await recordsOf(fromEarlier.nodes[0])).toHaveLength(expected.length + 1);

@@ -274,7 +274,7 @@ export class HubDeviceLogins implements DeviceLogins {
     const hash = password === undefined ? {} : await this.#hash(actor, password, []);
     const addedAtMs = this.settings().marksDevices ? this.#nowMs() : undefined;
     return {
-      entry: { source: 'runtime', ...hash, tokens: [], addedAtMs },
+      entry: { source: 'runtime', ...hash, tokens: [], addedAtMs, createdAfter: generations.forgotten },
       // A new user must not inherit the sessions of a `[[user]]` whose deletion waits for another node.
       alongside: () => [
         ...(generations.isDeclared(name) ? generations.deletion(name) : []),

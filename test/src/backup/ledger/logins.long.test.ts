@@ -2,6 +2,7 @@ import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { LoginCopy } from '../../../../src/backup/ledger/login-copy.ts';
+import { UserGenerations } from '../../../../src/security/users/generations.ts';
 import { eventually } from '../../../helpers/wait.ts';
 import { unpackFixture } from '../../../release/data-archive.ts';
 import { captureCommand } from '../../cli/run-command.ts';
@@ -129,6 +130,38 @@ test.for(MODES)('a restore applies every later change to users, tokens and rules
   expect(await connects(restored, 'reused')).toBe(false);
   for (const login of [basic('ann'), basic('boss'), `Bearer ${revoked.token}`])
     expect(await accepts(restored, login)).toBe(false);
+});
+
+test("a name's next user gets no session from the point, although the hub has forgotten the deletion", async () => {
+  const { fleet, point: take } = await start('one node', ['stolen', 'reused', 'truck']);
+  for (const name of ['ann', 'bob']) await createUser(fleet, name, 'admin');
+  const persistent = { clean: false, properties: { sessionExpiryInterval: 600 } };
+  for (const name of ['ann', 'bob']) await (await fleet.device(name, persistent)).endAsync();
+  await (await fleet.device('admin')).publishAsync('commands/reused', 'unlock', { qos: 1 });
+  const point = await take();
+
+  await run(fleet, 'devices remove stolen reused', 'users delete ann');
+  const { users } = fleet.nodes[0].broker.hub;
+  spyOn(UserGenerations.prototype, 'isSettled').mockReturnValue(true);
+  await users.forgetDeletions(users.deletions());
+  await createUser(fleet, 'ann', 'admin');
+  await request(fleet, 'PATCH users/bob', { password: NEW_PASSWORD });
+  await run(fleet, 'devices unblock reused');
+  const devices = [{ name: 'reused', password: PASSWORD }];
+  await fleet.api('device-logins:add', { devices, leftovers: 'delete' });
+  await fleet.stop();
+
+  const restored = await restore(point);
+  expect(restored.out.match(/User .* has gained/g)).toEqual(['User "ann" has gained']);
+  await eventually(async () => {
+    const { items } = (await restored.api('mqtt/sessions')).body;
+    expect(items.map(({ clientId }) => clientId)).toEqual(['bob', 'reused', 'truck']);
+  });
+  const successor = await restored.device('reused');
+  await successor.subscribeAsync('commands/reused/#', { qos: 1 });
+  await (await restored.device('admin')).publishAsync('commands/reused', 'hello', { qos: 1 });
+  await successor.receives('commands/reused hello');
+  expect(successor.received).toEqual(['commands/reused hello']);
 });
 
 test.for(MODES)('--old-logins undoes a removal for good, but no assignment (%s)', async (mode) => {

@@ -120,12 +120,17 @@ test('a target that does not answer delays only the first change', async () => {
 });
 
 test('a deletion that the hub has forgotten still ends the sessions in the point', () => {
-  const point = [user('ann'), { key: 'security/generation/bob', value: 5 }];
-  const logins = new Map([['security/generation/*', 9]]);
+  const point = [...['ann', 'stolen', 'kept'].map(user), { key: 'security/generation/bob', value: 5 }];
+  const logins = new Map<string, unknown>([
+    ['security/generation/*', 9],
+    ['security/user/stolen', { source: 'runtime', tokens: [], removedAtMs: 8 }],
+    ['security/user/kept', user('kept', 1).value],
+  ]);
   const { metadata } = applyLogins(point, { logins, version: undefined, doubt: undefined }, {});
   expect(Object.fromEntries(loginsOf(metadata))).toEqual({
-    'security/generation/*': 9,
+    ...Object.fromEntries(logins),
     'security/generation/ann': 9,
+    'security/generation/stolen': 9,
     'security/generation/bob': 5,
   });
 });
