@@ -205,11 +205,11 @@ it("keeps the gap when a cluster's backup becomes a cluster again, and another n
   for (const topic of ['orders', 'single']) await clusters.append(original.node(1), 0, 1, topic);
   await clusters.polylog(original, `backup hub.tar --admin ${original.node(1).adminUrl}`);
   const cluster = new TestCluster(newDirectory(), {
-    toml: '[[topic]]\nname = "single"\nreplication_factor = 1\n',
+    toml: `${clusters.MQTT_LISTENER}[[topic]]\nname = "single"\nreplication_factor = 1\n`,
   });
   onTestFinished(() => cluster.stop());
   const { cluster: _, ...alone } = cluster.configOf(1);
-  await clusters.polylog(original, `restore hub.tar ${alone.dataDirectory}`);
+  await clusters.polylog(original, `restore hub.tar ${alone.dataDirectory} --skip-offsets 2000000000`);
   await original.stop();
   await (await startBroker(alone, recordingLogger([]))).stop();
   await offline(cluster, 1, migrateToCluster);
@@ -220,6 +220,15 @@ it("keeps the gap when a cluster's backup becomes a cluster again, and another n
   await cluster.settled();
   expect(second.broker.hub.topics.partition('single', 0)!.log).toBeUndefined();
   expect((await get('/topics/single')).records).toBe(1);
+  // Unix seconds lie in the gap. This node has no replica of one topic, and follows the other.
+  const seconds = Math.floor(Date.now() / 1000) - 600;
+  for (const topic of ['single', 'orders']) {
+    const reader = await connect(second.mqttPort);
+    await subscribe(reader, `$replay/${seconds}/${topic}/#`);
+    expect(String((await reader.expect('publish')).payload)).toBe('1');
+    await leave(reader);
+    expect(await callApi(second, `GET /topics/${topic}/records?from=${seconds}`)).toContain('"value":"1"');
+  }
   await first.stop();
   await expect.poll(() => cluster.leaderOf('orders').nodeId).not.toBe(1);
   expect(JSON.parse(await clusters.append(second, 0, 2)).records[0].offset).toBeGreaterThan(1_000_000);
