@@ -408,6 +408,8 @@ const timeSpellings = postgresCase('reads a time as its writer meant it', async 
     [2026070112, undefined, '2034-03-15 21:15:12+00'],
     ['1985-03-01T00:00:00.000001Z', undefined, '1985-03-01 00:00:00.000001+00'],
     ['9999-12-31T23:59:59.999999Z', undefined, '9999-12-31 23:59:59.999999+00'],
+    ['2026-07-01T12:00:00.1234567+02:00', undefined, '2026-07-01 10:00:00.123457+00'],
+    ['2026-07-01', 'Asia/Kolkata', '2026-06-30 18:30:00+00'],
     ['infinity', undefined, 'infinity'],
     ['Wed Jul 01 15:30:00 IST 2026', 'Asia/Kolkata', meant],
     ['Wed Jul 01 11:00:00 IST 2026', 'Europe/Dublin', meant],

@@ -14,6 +14,8 @@ const QUOTED_LENGTH_MAX = 60;
 const TAG = { unixSeconds: '@', needsOrder: '?' };
 /** Below this, in the year 2242, a float holds the seconds with every microsecond. */
 const EXACT_MS_MAX = 2 ** 33 * 1000;
+/** A date alone, or a time with its offset. PostgreSQL cannot misread these. */
+const PLAIN_ISO = /^\d{4}-\d\d-\d\d(?:T\d\d:[\d:.]+(?:Z|[+-]\d\d:\d\d))?$/;
 const DAY_OR_MONTH = '0?([1-9]|1[0-2])[-./ ] *';
 /** A weekday or a time of day may come first. A range has a second date after its comma. */
 const DAY_AND_MONTH = new RegExp(
@@ -45,6 +47,7 @@ export function prepareTime(
   zone: LocalZone,
   recordMs: number,
 ): number | string | RefusedTime {
+  if (typeof value === 'string' && PLAIN_ISO.test(value)) return value;
   // A date column takes the date as written, whatever its zone.
   if (kind === 'timestamp' || (kind === 'date' && !Number.isNaN(Number(value)))) {
     const time = parseTime(value, zone, recordMs);

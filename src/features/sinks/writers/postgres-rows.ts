@@ -12,8 +12,8 @@ import {
   isJsonb,
   isText,
   type Jsonb,
+  parseJsonb,
   toJsonb,
-  unescapeUnicode,
   type Value,
   type ValueType,
 } from './postgres-values.ts';
@@ -73,7 +73,7 @@ const readKey: ReadBytes = ({ key, decoded }) => decoded?.key ?? key;
 /** A value that is not JSON keeps its bytes. */
 const readUnescapedValue: ReadBytes = (record) => {
   const value = readValue(record);
-  return value?.includes('\\u') && isJsonb(value) ? unescapeUnicode(value) : value;
+  return value?.includes('\\u') ? (parseJsonb(value)?.bytes ?? value) : value;
 };
 
 export class RowSource {

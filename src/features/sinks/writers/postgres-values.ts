@@ -74,7 +74,14 @@ export function isJsonb(bytes: Buffer): boolean {
   return parseJsonb(bytes) !== undefined;
 }
 
-function parseJsonb(bytes: Buffer): unknown {
+export interface Jsonb {
+  /** After {@link unescapeUnicode}. */
+  readonly bytes: Buffer;
+  readonly parsed: unknown;
+}
+
+/** Undefined unless {@link isJsonb}. */
+export function parseJsonb(bytes: Buffer): Jsonb | undefined {
   if (!isUtf8(bytes)) return undefined;
   const text = bytes.toString();
   // Spares most plain text the cost of an exception.
@@ -85,22 +92,13 @@ function parseJsonb(bytes: Buffer): unknown {
   } catch {
     return undefined;
   }
-  const isPlain = text.length <= JSON_DEPTH_MAX && !/\\u|\d[eE]/.test(text);
-  return isPlain || isWithinJsonbLimits(text) ? parsed : undefined;
+  if (text.length <= JSON_DEPTH_MAX && !/\\u|\d[eE]/.test(text)) return { bytes, parsed };
+  return isWithinJsonbLimits(text) ? { bytes: unescapeUnicode(bytes), parsed } : undefined;
 }
 
-export interface Jsonb {
-  readonly bytes: Buffer;
-  readonly parsed: unknown;
-}
-
-/** Like {@link isJsonb}, but first replaces escaped NULs and unpaired surrogates by U+FFFD. Returns the JSON that fits. */
+/** Like {@link parseJsonb}, but first replaces escaped NULs and unpaired surrogates by U+FFFD. */
 export function toJsonb(bytes: Buffer): Jsonb | undefined {
-  const fitting = (json: Buffer): Jsonb | undefined => {
-    const parsed = parseJsonb(json);
-    return parsed === undefined ? undefined : { bytes: unescapeUnicode(json), parsed };
-  };
-  return fitting(bytes) ?? fitting(withoutInvalidEscapes(bytes));
+  return parseJsonb(bytes) ?? parseJsonb(withoutInvalidEscapes(bytes));
 }
 
 function withoutInvalidEscapes(bytes: Buffer): Buffer {
@@ -111,9 +109,9 @@ function withoutInvalidEscapes(bytes: Buffer): Buffer {
 
 /**
  * Replaces the escapes of non-ASCII characters by UTF-8, which gives the same `jsonb` value. A SQL_ASCII database
- * refuses those escapes, but stores the characters. Requires {@link isJsonb}.
+ * refuses those escapes, but stores the characters. `json` must be valid.
  */
-export function unescapeUnicode(json: Buffer): Buffer {
+function unescapeUnicode(json: Buffer): Buffer {
   if (!json.includes('\\u')) return json;
   const text = json
     .toString()
