@@ -8,6 +8,9 @@ const RETENTION_PREFIX = 'retention/';
 const KEY = 'cutoff';
 const RETRY_MS = 1000;
 
+/** Replaces a cutoff that is lost. A new one would date the backdated records by their timestamps, and so delete them. */
+export const NO_RETENTION_CUTOFF = { key: RETENTION_PREFIX + KEY, value: 0 };
+
 /** Until the cutoff is stored, every record with a stamp ages from its arrival, which deletes nothing early. */
 export class StoredRetentionCutoff {
   #stored: StoredMap<number> | undefined;

@@ -1,5 +1,5 @@
 // A record's age counts from its arrival, and whatever is kept beyond its retention goes first when the disk is full.
-import { readdir, stat } from 'node:fs/promises';
+import { readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { HubPartition } from '../../src/hub/partition.ts';
@@ -8,6 +8,7 @@ import { SkippingClock } from '../helpers/clocks.ts';
 import { SHARED_VOLUME_SETTINGS, startCluster } from '../helpers/cluster.ts';
 import { startHub, type TestHub } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { runLog } from '../helpers/inspect.ts';
 import { kafkajsOn } from '../helpers/kafka-clients.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
 import { StallFreeClock } from '../helpers/stall-free-clock.ts';
@@ -94,6 +95,33 @@ describe('month-old history from a Kafka producer', () => {
     node.clock.skip(4.1 * DAY_MS);
     await check(node.hub, 'history');
     expect(startOf(node.hub, 'history')).toBe(3);
+  });
+
+  test('stays when the metadata is rebuilt', async () => {
+    const node = await startNode(topicToml('history', ', "retention.ms" = "7d"'));
+    await produce(node.hub, 'history', 3, 30 * DAY_MS);
+    await node.restart(async () => {
+      const { dataDirectory } = node.hub.broker.hub.settings;
+      await rm(join(dataDirectory, 'meta'), { recursive: true });
+      expect(await runLog(['rebuild-meta', dataDirectory], node.path)).toMatchObject({ exitCode: 0 });
+    });
+    await check(node.hub, 'history');
+    expect(logOf(node.hub, 'history').config.retentionMs).toBe(7 * DAY_MS);
+    expect(startOf(node.hub, 'history')).toBe(0);
+  });
+
+  test('is told from the records of an earlier release by the stored cutoff', async () => {
+    const node = await startNode('');
+    const fixture = await readFile(new URL('../fixtures/retention-cutoff-1.json', import.meta.url), 'utf8');
+    await node.restart(async () => {
+      const store = await openMetaStore(join(node.hub.broker.hub.settings.dataDirectory, 'meta'));
+      await store.transact({
+        put: Object.entries(JSON.parse(fixture)).map(([key, value]) => ({ key, value })),
+      });
+      await store.close();
+    });
+    const { arrivals, retentionCutoff } = node.hub.broker.hub;
+    expect(arrivals.timeOf(retentionCutoff.stamp)).toBe(1_790_000_000_000);
   });
 
   test('keeps its age if an earlier release stored it, even through merges with new history', async () => {

@@ -7,6 +7,7 @@
 import { counterKeyOf, type LogStore } from '../../../storage/index.ts';
 import { type LayoutCopy, readNodeIdentity, StoredTopics } from '../../../storage/replica/index.ts';
 import { isSecured } from '../../config/security-mode.ts';
+import { NO_RETENTION_CUTOFF } from '../../hub/retention-cutoff.ts';
 import { LEDGER_PREFIX, UNCONFIRMED_KEY } from '../../security/ledger.ts';
 import { LEASE_EXPIRY_MARGIN_MS } from '../membership/admission.ts';
 import { isLayoutKey, isSupplementKey, layoutRevisionOf } from '../membership/layout.ts';
@@ -286,6 +287,7 @@ class Recovery {
       { key: SETTINGS_KEY, value: { ...settings, isSecured: isSecured(config) } },
       // A snapshot of etcd can have a device's former customer.
       ...(metadata.cachedList(LEDGER_PREFIX).length > 0 ? [{ key: UNCONFIRMED_KEY, value: true }] : []),
+      ...(metadata.cached(NO_RETENTION_CUTOFF.key) === undefined ? [NO_RETENTION_CUTOFF] : []),
       CATALOG_WRITE,
     ]);
     await this.#writer.replace('deleting the surveys', (key) => key.startsWith(SURVEY_PREFIX), []);

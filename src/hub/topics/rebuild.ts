@@ -8,6 +8,7 @@ import {
   type TransactResult,
 } from '../../../storage/index.ts';
 import { isReservedTopicName } from '../../config/definitions/topic-names.ts';
+import { NO_RETENTION_CUTOFF } from '../retention-cutoff.ts';
 import { STATE_TOPIC_CONFIG } from '../state-tables.ts';
 import { type TopicRecord, topicKeyOf } from './meta-records.ts';
 
@@ -57,6 +58,7 @@ export async function rebuildTopics(
       ...entries,
       { key: logIds.key, value: nextLogId },
       { key: producerIds.key, value: producerIds.next + nowMs },
+      NO_RETENTION_CUTOFF,
     ],
   });
 }

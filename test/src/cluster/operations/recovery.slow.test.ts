@@ -80,6 +80,15 @@ it.each([
   expect(await append('old')).toBe(endOffset);
 });
 
+it('ages all records from their arrival once etcd has lost the retention cutoff', async () => {
+  await startAndBackUp(1);
+  await cluster.node(1).stop();
+  cluster.etcd.entries.clear();
+  await recover(1);
+  await start(1);
+  expect(cluster.node(1).broker.hub.retentionCutoff.stamp).toBe(0);
+});
+
 it('detects a restore after another node has written to the restored etcd', async () => {
   const restore = await startAndBackUp(1);
   const { revision } = cluster.etcd;
