@@ -1,9 +1,13 @@
 // What a device and its customers get around a move, an erasure and a removal.
-import { describe, expect, test } from 'vitest';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { checkRecipient } from '../../../src/features/delayed/former-device.ts';
+import { openMetaStore } from '../../../storage/index.ts';
+import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { kafkaOf, recordsOf } from '../erasure/fixture.ts';
-import { type Fleet, openFleet, startFleet } from './fixture.ts';
+import { type Fleet, openFleet, PASSWORD, startFleet } from './fixture.ts';
 
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
 
@@ -41,6 +45,9 @@ describe.each(['one node', 'replicated'] as const)('%s', { timeout: 120_000 }, (
     expect(
       await fleet.api('mqtt/publish', { topic: 'status/a-1', payload: 'late 3', userProperties }),
     ).toMatchObject({ status: 200 });
+    await run(fleet, 'topics alter status --config message.timestamp.type=LogAppendTime');
+    await truck.publishAsync('status/a-1', 'late 4', dated(formerMs));
+    await fleet.api('mqtt/publish', { topic: 'status/a-1', payload: 'late 5', userProperties });
     await other.publishAsync('readings/a-10/a-1', 'neighbour', dated(formerMs));
     await truck.publishAsync('readings/a-1', 'no clock', dated(5000));
     await truck.publishAsync('readings/a-1', 'new', dated(Date.now()));
@@ -61,6 +68,8 @@ describe.each(['one node', 'replicated'] as const)('%s', { timeout: 120_000 }, (
       '$withheld/readings/a-1/gps=late 1',
       '$withheld/readings/a-1/gps=late 2',
       '$withheld/status/a-1=late 3',
+      '$withheld/status/a-1=late 4',
+      '$withheld/status/a-1=late 5',
     ]);
     expect((await fleet.polylog('status')).out).toMatch(/readings of a-1 .*\$withheld\/#/);
     await run(fleet, 'devices erase a-1 --yes');
@@ -170,4 +179,27 @@ describe.each(['one node', 'replicated'] as const)('%s', { timeout: 120_000 }, (
     await run(fleet, 'devices assign kept fresh --customer borg --keep-history');
     expect(await retained()).toEqual(['fresh', 'undone']);
   });
+});
+
+test('reads stored moves and removals, and dates the first assignment of release 0.11.0', async () => {
+  const { path: directory, remove } = temporaryDirectory();
+  onTestFinished(remove);
+  const first = await openFleet('one node', { directory });
+  await first.add(['moved', 'released']);
+  await first.stop();
+  const fixture = readFileSync(new URL('../../fixtures/assignments-2.json', import.meta.url), 'utf8');
+  const put = Object.entries(JSON.parse(fixture)).map(([key, value]) => ({ key, value }));
+  const metaStore = await openMetaStore(join(directory, 'data', 'meta'));
+  await metaStore.transact({ put }).finally(() => metaStore.close());
+
+  const fleet = await openFleet('one node', { directory });
+  await fleet.api('device-logins:readmit', {
+    devices: [{ name: 'removed', password: PASSWORD }],
+    removedSinceMs: 0,
+  });
+  await run(fleet, 'devices assign released --customer borg --erase');
+  expect(await fleet.customers()).toEqual({ moved: 'borg', released: 'borg', removed: 'acme' });
+  for (const name of ['moved', 'released'])
+    await (await fleet.device(name)).publishAsync(`readings/${name}`, name, dated(1790000001500));
+  expect(await run(fleet, 'consume $withheld/# --format %v')).toBe('moved\nreleased\n');
 });

@@ -19,7 +19,7 @@ import type { HookPublish } from '../../hooks.ts';
 import { REASON } from '../../reason-codes.ts';
 import { Publish } from '../../sessions/publish/publish.ts';
 import type { PublishRejection, Route } from '../../sessions/publish/routes.ts';
-import { chosenTimestamp } from '../../sessions/publish/timestamp.ts';
+import { chosenTimestamp, statedTimestamp } from '../../sessions/publish/timestamp.ts';
 import type { InboundPublish } from '../../sessions/publish/waiting-publishes.ts';
 import { CACHED_TOPIC_BYTES_MAX, cacheEntriesPerClient } from '../../wire/limits/client-caches.ts';
 import { PACKET_TYPE } from '../../wire/packets/framing.ts';
@@ -121,7 +121,8 @@ function append(client: ConnectedClient, publish: Publish, route: Route): Handle
   if (version === 5 && properties.userPropertyCount > 0) {
     const chosen = chosenTimestamp(client.context, client.session, route, properties, bytes, receivedAtMs);
     if (typeof chosen === 'object') return reject(client, publish, route, chosen);
-    const withheld = client.context.routes.withheld(route, chosen);
+    const { hub, routes } = client.context;
+    const withheld = routes.withheld(route, chosen ?? statedTimestamp(hub, properties, bytes));
     if (withheld !== undefined) {
       publish.retain = false;
       return append(client, publish, withheld);

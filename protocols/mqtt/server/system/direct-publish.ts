@@ -20,7 +20,7 @@ import { type RetainedMessages, retainedRejection } from '../../delivery/retaine
 import { REASON_BY_ERROR } from '../../reason-codes.ts';
 import type { DeviceClocks } from '../../sessions/publish/device-clocks.ts';
 import type { PublishRejection, Route, Routes } from '../../sessions/publish/routes.ts';
-import { chosenTimestamp } from '../../sessions/publish/timestamp.ts';
+import { chosenTimestamp, statedTimestamp } from '../../sessions/publish/timestamp.ts';
 import type { WillPacket } from '../../wire/packets/connect.ts';
 import { PublishRecordWriter } from '../../wire/records/publish-record-writer.ts';
 import { notePublishedRequest } from '../../wire/records/receipt-request.ts';
@@ -209,10 +209,14 @@ function dateAndPublish(
   route: Route,
   verdict: ValueVerdict | undefined,
 ): Outcome | Promise<Outcome> {
+  const { properties, bytes } = message;
   // The topic may have been deleted meanwhile.
-  const chosenMs = route.rules && chosenTimestamp(context, author, route, message.properties, message.bytes);
+  const chosenMs = route.rules && chosenTimestamp(context, author, route, properties, bytes);
   if (typeof chosenMs === 'object') return chosenMs;
-  const withheld = context.routes.withheld(route, chosenMs);
+  const withheld = context.routes.withheld(
+    route,
+    chosenMs ?? statedTimestamp(context.hub, properties, bytes),
+  );
   return withheld === undefined
     ? publishTo(context, author, message, route, verdict, chosenMs)
     : publishOn(context, author, { ...message, retain: false }, withheld);

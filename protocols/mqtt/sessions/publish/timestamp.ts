@@ -79,6 +79,14 @@ export function chosenTimestamp(
   return undefined;
 }
 
+/** The time that a message states, even if its record gets the hub's. Only customers' devices need it. */
+export function statedTimestamp(hub: Hub, properties: MessageProperties, bytes: Buffer): number | undefined {
+  if (!hub.access.hasDeviceRules || properties.isDeferred) return undefined;
+  const value = userProperty(properties, bytes, TIMESTAMP_NAME);
+  const time = value && parseTimeHeader(value.toString('utf8', 0, TIME_LENGTH_MAX + 1));
+  return typeof time === 'number' ? time : undefined;
+}
+
 /**
  * Dates a bridged message by this hub's clock, if the time from its source contradicts its wait there.
  * Overwrites `value` with the result, which subscribers and the next bridge would otherwise take for the reading's own time.

@@ -16,7 +16,7 @@ const assignmentSchema = z.object({
   isMoving: z.literal(true).optional(),
   /** The `atMs` of the last assignment that handed over no history. */
   emptyAtMs: z.number().optional(),
-  /** The `atMs` of the first assignment. Release 0.11.0 did not store it. */
+  /** The `atMs` of the first assignment. Release 0.11.0 did not store it, so `emptyAtMs` then takes its place. */
   firstAtMs: z.number().optional(),
   /** The time of the last move that handed over no history. */
   formerUntilMs: z.number().optional(),
@@ -136,7 +136,7 @@ export class Assignments implements DeviceOwners {
     return {
       ...state,
       emptyAtMs: previous?.emptyAtMs,
-      firstAtMs: previous?.firstAtMs ?? first?.atMs,
+      firstAtMs: previous?.firstAtMs ?? previous?.emptyAtMs ?? first?.atMs,
       formerUntilMs: state.formerUntilMs ?? previous?.formerUntilMs,
       atMs,
     };
