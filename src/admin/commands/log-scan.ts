@@ -2,6 +2,7 @@
 import type { Hub, Partition, RecordCursor, TopicQuery } from '../../../protocols/port/index.ts';
 import { AdminError } from '../http/errors.ts';
 import { RecordFilter } from '../records/filter.ts';
+import { DIRECT_READER } from '../records/last-matches.ts';
 import { type ReadBudget, RecordSource } from '../records/source.ts';
 
 const READ_BYTES = 256 * 1024;
@@ -88,7 +89,7 @@ export class LogScanner {
         filter: new NeedleFilter(search.needle, search.query),
         readBytes: Math.min(READ_BYTES, (to - from) * RECORD_BYTES),
         budget,
-        reader: { readToBuffer: (_, options) => partition.read(options) },
+        reader: DIRECT_READER,
       },
     );
     const batchBytesMax = this.#hub.topics.get(partition.topic)?.config.maxMessageBytes ?? 0;

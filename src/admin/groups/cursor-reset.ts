@@ -73,7 +73,7 @@ export async function resetCursors(
     if (stale.has(partition) || partition.openError !== undefined)
       throw new AdminError('not_ready', `partition ${partitionKey(partition)} has no available leader`);
   }
-  const after = await mapConcurrently(moves, LOOKUP_CONCURRENCY, resolve);
+  const after = await mapConcurrently(moves, LOOKUP_CONCURRENCY, (move) => resolve(hub, move));
   if (!dryRun) await cursors.write(after);
   const partitions = after.map(({ partition: { topic, partition }, offset }, index) => ({
     topic,
@@ -118,9 +118,9 @@ function selectMoves(
   });
 }
 
-async function resolve({ partition, offset, reset }: Move): Promise<Position> {
+async function resolve(hub: Hub, { partition, offset, reset }: Move): Promise<Position> {
   try {
-    return { partition, offset: (await targetOffset(partition, reset, offset))! };
+    return { partition, offset: (await targetOffset(hub, partition, reset, offset))! };
   } catch (cause) {
     throw new AdminError('storage', `partition ${partitionKey(partition)} cannot be read`, {
       field: 'to',

@@ -6,6 +6,7 @@ import type {
   GroupMemberView,
   GroupOffset,
   GroupTopicPartition,
+  Hub,
   Partition,
   Topics,
   TopicView,
@@ -173,6 +174,7 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
       const overrides = offsetOverrides(request.body);
       const items = await mapConcurrently(partitions, LOOKUP_CONCURRENCY, (partition) =>
         resetItem(
+          hub,
           partition,
           overrides.get(partitionKey(partition)) ?? reset,
           committed.get(partitionKey(partition)),
@@ -258,12 +260,13 @@ function partitionsToReset(
 }
 
 async function resetItem(
+  hub: Hub,
   partition: Partition,
   target: ResetTarget,
   before: number | undefined,
 ): Promise<OffsetChange> {
   try {
-    const after = await targetOffset(partition, target, before);
+    const after = await targetOffset(hub, partition, target, before);
     const { topic, partition: number } = partition;
     return { topic, partition: number, before: before ?? null, after: after ?? null };
   } catch (error) {

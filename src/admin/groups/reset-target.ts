@@ -1,9 +1,10 @@
 // Parses and resolves offset reset targets: `earliest`, `latest`, `offset:N`, `time:T` and `shift:N`.
-import type { Partition } from '../../../protocols/port/index.ts';
-import { offsetAfter, offsetBefore } from '../../../protocols/records/lag.ts';
+import type { Hub, Partition } from '../../../protocols/port/index.ts';
+import { offsetAfter } from '../../../protocols/records/lag.ts';
 import type { InvalidTime } from '../../../storage/base/time-text.ts';
 import { AdminError } from '../http/errors.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
+import { DIRECT_READER, startOfLastRecords } from '../records/last-matches.ts';
 
 export type ResetTarget =
   | { readonly kind: 'earliest' | 'latest' }
@@ -46,6 +47,7 @@ function isInteger(text: string): boolean {
 
 /** Resolves a target to a readable offset. Returns undefined for a shift without a committed offset. */
 export async function targetOffset(
+  hub: Hub,
   partition: Partition,
   target: ResetTarget,
   committed: number | undefined,
@@ -60,7 +62,7 @@ export async function targetOffset(
     case 'shift':
       return committed === undefined
         ? undefined
-        : clamp(partition, shifted(partition, committed, target.count));
+        : clamp(partition, await shifted(hub, partition, committed, target.count));
     case 'time': {
       const record = await partition.offsetForTime(target.timestampMs, 'highWatermark', 'replay');
       return record?.offset ?? partition.highWatermark;
@@ -70,9 +72,11 @@ export async function targetOffset(
   }
 }
 
-/** Counts as the lag does, so the offsets that a restore has skipped use up none of the shift. */
-function shifted(partition: Partition, offset: number, count: number): number {
-  return count < 0 ? offsetBefore(partition, offset, -count) : offsetAfter(partition, offset, count);
+/** A rewind counts records. A skip counts as the lag does, because it must also pass records that cannot be read. */
+async function shifted(hub: Hub, partition: Partition, offset: number, count: number): Promise<number> {
+  if (count >= 0) return offsetAfter(partition, offset, count);
+  const search = { hub, upTo: 'highWatermark', reader: DIRECT_READER } as const;
+  return startOfLastRecords(partition, clamp(partition, offset), -count, search);
 }
 
 function clamp({ logStartOffset, highWatermark }: Partition, offset: number): number {

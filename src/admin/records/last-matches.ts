@@ -18,6 +18,12 @@ interface LogSearch {
   readonly reader: Pick<RecordReader, 'readToBuffer' | 'isClosed'>;
 }
 
+/** Reads without a memory reservation, and cannot be cancelled. */
+export const DIRECT_READER: LogSearch['reader'] = {
+  isClosed: false,
+  readToBuffer: (partition, options) => partition.read(options),
+};
+
 export interface PositionSearch extends LogSearch {
   readonly filter: RecordFilter;
 }
