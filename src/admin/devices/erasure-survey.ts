@@ -1,12 +1,16 @@
 // Searches the logs before an erasure. It counts the devices' records, and refuses an erasure that would leave some.
+import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
 import { deviceTopicsOf, fillName } from '../../../protocols/mapping/device-topics.ts';
+import { coversFilter } from '../../../protocols/mapping/reach.ts';
 import { isSystemTopic, matchesAny } from '../../../protocols/mapping/topic-filter.ts';
-import type { Hub, Partition, RecordCursor } from '../../../protocols/port/index.ts';
+import type { AccessRule, Hub, Partition, RecordCursor } from '../../../protocols/port/index.ts';
 import { isConfinedCopy } from '../../../protocols/records/confined-copy.ts';
+import { coversOperation } from '../../config/definitions/access-rule.ts';
 import { originalTopics } from '../../erasure/record-selectors.ts';
 import { erasedTemplates } from '../../erasure/scope.ts';
 import { DeviceFilters } from '../../hub/erasures/device-filters.ts';
 import { ownTemplates } from '../../hub/erasures/templates.ts';
+import { widestLevels } from '../../security/rules/filter-index.ts';
 import { LogScanner, requireCurrent } from '../commands/log-scan.ts';
 import { AdminError } from '../http/errors.ts';
 import type { AdminTarget } from '../http/target.ts';
@@ -66,6 +70,8 @@ class LeftoverFinder {
   readonly #rules: readonly { readonly rule: string; readonly filters: DeviceFilters }[];
   /** The topics of any device, and the broadcasts. */
   readonly #fleetFilters: readonly string[];
+  /** A device that the access rules do not confine to those topics. */
+  readonly #unconfined: string | undefined;
 
   constructor(hub: Hub, names: readonly string[]) {
     const { settings, users } = hub;
@@ -82,11 +88,20 @@ class LeftoverFinder {
       ...certain.map((template) => fillName(template, '+')),
       ...deviceTopicsOf(settings).templates.broadcasts,
     ];
+    const writers = writersOutside(hub, this.#fleetFilters);
+    const hasOnlyRules = (name: string): boolean =>
+      isInFleet(name) || (users.get(name) !== undefined && !users.get(name)?.role);
+    this.#unconfined = names.find(
+      (name) =>
+        !hub.access.enforced ||
+        !hasOnlyRules(name) ||
+        [name, ALL_DEVICES, '*'].some((user) => writers.has(user)),
+    );
   }
 
   /** Whether only the messages themselves can show that the erasure covers everything. */
   get needsFullSearch(): boolean {
-    return this.#undefined.size + this.#rules.length > 0;
+    return this.#undefined.size + this.#rules.length > 0 || this.#unconfined !== undefined;
   }
 
   /** @throws AdminError if the message is, or may be, that of one of the devices */
@@ -114,12 +129,13 @@ class LeftoverFinder {
 
   incompleteSearch(): AdminError {
     const [first] = this.#rules;
+    const [name = this.#unconfined] = this.#undefined;
     const doubt = first
-      ? `, and those of the rule for ${JSON.stringify(first.rule)} could be someone else's`
-      : '';
+      ? `the topics of the rule for ${JSON.stringify(first.rule)} could be someone else's`
+      : `${JSON.stringify(name)} may publish to other topics than those of [device_topics]`;
     return new AdminError(
       'conflict',
-      `The hub could not search every partition for the devices' topics${doubt}. Name them under [device_topics] in the configuration, and reload. ${PARTIAL}`,
+      `The hub could not search every partition, and ${doubt}. Name the devices' topics under [device_topics] in the configuration, and allow them no others. ${PARTIAL}`,
     );
   }
 
@@ -128,6 +144,16 @@ class LeftoverFinder {
       ? undefined
       : topic.split('/').find((level) => this.#undefined.has(level));
   }
+}
+
+/** The users of the rules that allow a publish which none of the filters matches. */
+function writersOutside({ rules }: Hub, filters: readonly string[]): Set<string> {
+  const isOutside = ({ kind, name }: AccessRule): boolean =>
+    kind === 'mqtt'
+      ? !filters.some((filter) => coversFilter(filter, widestLevels(name).join('/')))
+      : kind === 'topic';
+  const allowing = rules.list().filter((rule) => rule.effect === 'allow' && coversOperation(rule, 'write'));
+  return new Set(allowing.filter(isOutside).map(({ user }) => user));
 }
 
 /** Resolves with whether it has visited every record. Rejects with the error that `visit` throws. */

@@ -1,5 +1,6 @@
 // Which topics an erasure covers, when it refuses, and what readers find afterwards.
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { LogScanner } from '../../../src/admin/commands/log-scan.ts';
 import { startCluster } from '../../helpers/cluster.ts';
 import { mqttJsOn } from '../../helpers/mqtt-clients.ts';
 import { startSecureHub } from '../../helpers/secure-hub.ts';
@@ -118,6 +119,42 @@ describe.each(MODES)('%s', { timeout: 120_000 }, (mode) => {
     ]);
   });
 
+  test('a search that runs out of time refuses, unless the rules confine the device to its own topics', async () => {
+    const fleet = await startFleet(mode, { toml: rule('a-1', 'write', 'alarms') });
+    await (await fleet.device('a-1')).publishAsync('alarms', 'hot', { qos: 1 });
+    await (await fleet.device('b-1')).publishAsync('readings/b-1', '1', { qos: 1 });
+    const outOfTime = vi.spyOn(LogScanner.prototype, 'isExhausted', 'get').mockReturnValue(true);
+    onTestFinished(() => outOfTime.mockRestore());
+    expect(await fleet.polylog('devices erase a-1 --yes')).toMatchObject({
+      exitCode: 1,
+      err: expect.stringMatching(/"a-1" may publish to other topics.*--partial/),
+    });
+    for (const operands of ['a-1 --partial', 'b-1'])
+      expect((await fleet.polylog(`devices erase ${operands} --yes`)).out).toContain('erased: at least 0');
+    expect([await consume(fleet, 'alarms'), await consume(fleet, 'readings')]).toEqual([['hot'], []]);
+  });
+
+  test('erases a reject that has lost its key to protect another customer, and only with its own device', async () => {
+    const mapping = (topic: string) =>
+      `[[mapping]]\nmatch = "${topic}/{truck}/{meter}"\ntopic = "${topic}"\nkey = "{truck}/{meter}"\n`;
+    const fleet = await startFleet(mode, {
+      toml: `${rule('*', 'read', 'meters/{device}/#')}${mapping('meters')}${mapping('kept')}
+[[topic]]
+name = "meters"
+config = { "polylog.schema.validation" = true, "polylog.schema.rejects.topic" = "kept" }
+[[topic]]
+name = "kept"`,
+    });
+    await fleet.api('topics/meters/records', { key: 'a-1/b-1', value: 'invalid' });
+    await eventually(async () =>
+      expect((await fleet.polylog('consume kept --format %k=%v')).out).toBe('=invalid\n'),
+    );
+    expect((await fleet.polylog('devices erase b-1 --yes')).out).toContain('Records erased: 0.');
+    expect(await consume(fleet, 'kept')).toEqual(['invalid']);
+    expect((await fleet.polylog('devices erase a-1 --yes')).out).toContain('Records erased: 1.');
+    expect(await consume(fleet, 'kept')).toEqual([]);
+  });
+
   test('"last N" counts records, after an erasure and with transactions', async () => {
     const fleet = await startFleet(mode);
     const producer = kafkaOf(fleet.nodes[0]).producer({ transactionalId: 'last', maxInFlightRequests: 1 });
@@ -135,6 +172,9 @@ describe.each(MODES)('%s', { timeout: 120_000 }, (mode) => {
     expect(await consume(fleet, 'readings -2')).toEqual(['2', '3']);
     expect(await consume(fleet, 'readings -50')).toEqual(['1', '2', '3']);
     expect(await consume(fleet, 'readings -0')).toEqual([]);
+    for (const target of ['latest --topic readings', 'shift:-2'])
+      expect(await fleet.polylog(`groups reset billing --to ${target}`)).toMatchObject({ exitCode: 0 });
+    expect(await consume(fleet, 'readings --group billing')).toEqual(['2', '3']);
 
     await send('a-10', ['x', 'y'], 'abort');
     await send('a-10', ['4']);

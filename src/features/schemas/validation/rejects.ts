@@ -53,12 +53,13 @@ export class Rejects {
     const topic = this.#target(name, message);
     if (typeof topic === 'string') return void onDone(topic);
     const { protocol, principal } = message;
+    const content = this.#isolated(source, topic, message);
     const copy = prepareSideCopy(hub, topic, {
       principal: undefined,
-      content: this.#reachesOtherCustomer(source, topic, message) ? { ...message, key: null } : message,
+      content,
       keepsKey: true,
       headerPrefix: HEADER_PREFIX,
-      reasons: reasonsOf(source, message, verdict),
+      reasons: reasonsOf(source, content, verdict),
     });
     if (copy.refused !== undefined) return void onDone(copy.message);
     const owner = ownerOf(hub.access, principal);
@@ -90,19 +91,21 @@ export class Rejects {
     return this.#hub.topics.get(name) ?? `topic "${name}" does not exist`;
   }
 
-  /** Whether the key would make the copy a message of a customer to whom the original does not belong. */
-  #reachesOtherCustomer(
-    source: TopicView,
-    target: TopicView,
-    { key, headers, mqttTopic }: InvalidMessage,
-  ): boolean {
+  /**
+   * Removes the key if it would make the copy a message of a customer to whom the original does not belong. The copy then
+   * names the original's MQTT topic, by which an erasure finds it.
+   */
+  #isolated(source: TopicView, target: TopicView, message: InvalidMessage): InvalidMessage {
     const { access } = this.#hub;
-    if (!access.hasDeviceRules || key === null) return false;
+    const { key, headers } = message;
+    if (!access.hasDeviceRules || key === null) return message;
     const mapping = mappingOf(this.#hub);
-    const own = access.customersIn(mqttTopic ?? mapping.topicOfUnstored(source.name, { key, headers }));
+    const mqttTopic = message.mqttTopic ?? mapping.topicOfUnstored(source.name, { key, headers });
+    const own = access.customersIn(mqttTopic);
     const reached = access.customersIn(mapping.topicOfUnstored(target.name, { key, headers: [] }));
     // An original whose topic names the devices of several customers may belong to any of them.
-    return reached.length > 0 && (own.length === 0 || new Set([...own, ...reached]).size > 1);
+    const isExposed = reached.length > 0 && (own.length === 0 || new Set([...own, ...reached]).size > 1);
+    return isExposed ? { ...message, key: null, mqttTopic } : message;
   }
 }
 
