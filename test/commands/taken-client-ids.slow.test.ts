@@ -2,10 +2,10 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
-import { crashImageOf, expectCommands, type Fleet, startFleet } from '../end-to-end/added-fleet.ts';
+import { crashImageOf, expectCommands, type Fleet, POLL, startFleet } from '../end-to-end/added-fleet.ts';
 import { publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { TEST_ACTOR } from '../helpers/secure-hub.ts';
-import { request, useFleet } from './site.ts';
+import { problemsOf, request, useFleet } from './site.ts';
 
 /** Leaves an offline session of `user`, and then adds the device. */
 async function addAfter(fleet: Fleet, user: string, name: string, filter: string): Promise<void> {
@@ -74,6 +74,34 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
     await fleet.polylog('sessions delete ended');
     for (const name of ['busy', 'ended']) await expectWaiting(fleet, name, false, 'first');
     await other.end();
+  });
+
+  test('they arrive at a device with an empty client ID', async () => {
+    await addAfter(fleet, 'backend', 'nameless', 'status/other');
+    await fleet.command('nameless', 'first');
+    const device = await fleet.logIn('nameless', { clientId: '', clean: true });
+    await subscribe(device, 'commands/nameless/#');
+    await expectCommands(device, 'first');
+  });
+
+  test('they are not reported as missed after the other session has ended', async () => {
+    await addAfter(fleet, 'admin', 'waiting', 'status/other');
+    await fleet.polylog('sessions delete waiting');
+    await fleet.command('waiting', 'first');
+    await fleet.awaitReadable('commands');
+    expect(await problemsOf(fleet, 'commands-missed')).toBe('');
+  });
+
+  test("the device gets none of the other user's messages, not even those in flight", async () => {
+    const other = await fleet.logIn('admin', { clientId: 'heir' });
+    await subscribe(other, '#');
+    await publish(await fleet.logIn('admin', { clean: true }), 'readings/other', { payload: 'secret' });
+    await expect.poll(() => other.received.map(({ payload }) => `${payload}`), POLL).toContain('secret');
+    other.socket.destroy();
+    await fleet.awaitOffline('heir');
+    await fleet.add('heir');
+    await fleet.command('heir', 'first');
+    await expectCommands(await fleet.logIn('heir'), 'first');
   });
 
   test('a cancellation and a removal drop them, with receipts', async () => {

@@ -82,7 +82,8 @@ export class MissedCommands {
     return (
       hub.users.devices.added.has(name) &&
       devices.history.records.has(name) &&
-      sessions.entryOf(name) === undefined
+      sessions.entryOf(name) === undefined &&
+      !sessions.storeOf(name)?.deferredStarts.has(name)
     );
   }
 

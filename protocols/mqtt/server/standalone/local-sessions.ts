@@ -282,7 +282,7 @@ export class LocalSessions implements Sessions {
     let request = received;
     const { client, clientId, principal, will } = request;
     const { wills } = this;
-    if (request.isStandIn) checkStandIn(await this.storeOf(clientId)?.readSession(clientId));
+    if (request.isStandIn) await checkStandIn(this.storeOf(clientId), clientId);
     if (!this.store.isServing(clientId)) throw unavailableError('Session state is unavailable');
     this.#takeOver(request);
     await this.#finalWrites.get(clientId);

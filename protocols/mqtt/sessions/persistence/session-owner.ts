@@ -7,7 +7,8 @@ import { MqttError, notAuthorized, unavailableError } from '../../errors.ts';
 import { REASON } from '../../reason-codes.ts';
 import { isAddedDevice } from '../live/added-device.ts';
 import { isOwnedBy } from '../persistence/session-rules.ts';
-import { hasUsedName, type StoredSession } from '../state-records/session-records.ts';
+import { hasUsedName } from '../state-records/session-records.ts';
+import type { SessionStore } from './session-store.ts';
 
 /**
  * An added device takes the client ID of its name from any user.
@@ -27,7 +28,10 @@ export function checkOwner(
 }
 
 /** @throws MqttError unless a connection with an empty client ID may take this session of its device. */
-export function checkStandIn(session: StoredSession | undefined): void {
+export async function checkStandIn(store: SessionStore | undefined, name: string): Promise<void> {
+  // While the queue is deferred, the session is another user's.
+  if (store?.deferredStarts.has(name)) return;
+  const session = await store?.readSession(name);
   if (session !== undefined && !hasUsedName(session)) return;
   throw new MqttError('client-id', REASON.CLIENT_IDENTIFIER_NOT_VALID, 'The device uses its own client ID');
 }

@@ -224,7 +224,7 @@ export class Coordinator {
       checkOwner(this.#options.hub, principal, holder?.user);
       checkOwner(this.#options.hub, principal, owner);
     }
-    if (request.isStandIn) checkStandIn(await store.readSession(clientId));
+    if (request.isStandIn) await checkStandIn(store, clientId);
     if (holder !== undefined) return holder;
     if (store.deferredStarts.has(clientId)) {
       const endSession = () => this.#offline.end(clientId, 'session-deleted');
