@@ -107,6 +107,12 @@ ${DEVICE_KEYS}`;
     expect((await site.polylog('devices add one-more')).output).toContain(
       'Set server.memory_limit to at least "160MiB"',
     );
+    // A hub that is exactly at the limit still stores one more session.
+    for (const limits of new Set(checks.mock.contexts as SessionLimits[]))
+      limits.stored.bytes.take(undefined, 1);
+    expect(await site.succeed('devices add z-20 --restore')).toContain('commands do not wait for z-20.');
+    await site.succeed('devices remove z-20');
+    expect(await site.succeed('devices readmit z-20 --force')).toContain('commands do not wait for z-20.');
   },
   60_000,
 );
