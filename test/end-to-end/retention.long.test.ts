@@ -110,7 +110,7 @@ describe('month-old history from a Kafka producer', () => {
     expect(startOf(node.hub, 'history')).toBe(0);
   });
 
-  test('is told from the records of an earlier release by the stored cutoff', async () => {
+  test('ages from its arrival above the cutoff that the metadata stores', async () => {
     const node = await startNode('');
     const fixture = await readFile(new URL('../fixtures/retention-cutoff-1.json', import.meta.url), 'utf8');
     await node.restart(async () => {
