@@ -33,7 +33,10 @@ export function parseReplayStart(text: string, nowMs: number): ReplayStart | Inv
 export function invalidStartReason(from: string | undefined, nowMs: number): string | undefined {
   const start = from === undefined ? undefined : parseReplayStart(from, nowMs);
   if (start === undefined || !('message' in start)) return undefined;
-  return `Invalid replay start: ${start.message}${start.hint === undefined ? '' : `; ${start.hint}`}`;
+  // A topic filter cannot contain the plus sign of an offset.
+  const hint =
+    'cause' in start && start.cause === 'no-zone' ? 'write it in UTC, and end it with Z' : start.hint;
+  return `Invalid replay start: ${start.message}${hint === undefined ? '' : `; ${hint}`}`;
 }
 
 /** Splits off the `$replay/<from>/` prefix, if any. */

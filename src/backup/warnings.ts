@@ -26,7 +26,7 @@ export class Warnings {
     const texts = [...this.#current.values()].flatMap(({ text, atMs, lastsMs }) =>
       nowMs < atMs + lastsMs ? text : [],
     );
-    return texts.join('; ') || undefined;
+    return texts.join('. Also, ') || undefined;
   }
 
   textOf(kind: 'ledger'): string | undefined {

@@ -86,7 +86,8 @@ export class ErasureService implements Service {
 
   /** The devices that had a reading withheld on this node in the last day. */
   withheldDevices(): string[] {
-    return this.#options.hub.erasures.withheld.devices();
+    const { withheld, records } = this.#options.hub.erasures;
+    return withheld.devices((name) => records.requests.entries.get(name)?.cutoff?.stamp ?? 0);
   }
 
   /** Empty unless this node coordinates a pending erasure. */

@@ -148,16 +148,17 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
     const refusal = { status: 400, error: { message: expect.stringContaining('at least 8 characters') } };
     expect(await post('users', { name: 'ann', role: 'admin', password: '1234567' })).toMatchObject(refusal);
     expect((await post('users', { name: 'ann', password: '1' })).status).toBe(201);
-    expect((await post('users/ann', { role: 'viewer' }, 'PATCH')).status).toBe(200);
+    expect(await post('users/ann', { role: 'viewer' }, 'PATCH')).toMatchObject(refusal);
+    expect((await post('users/ann', { role: 'viewer', password: 'the first' }, 'PATCH')).status).toBe(200);
     expect(await post('users/ann', { password: 'üüüü' }, 'PATCH')).toMatchObject(refusal);
-    expect(await working('ann', '1', 'üüüü')).toEqual(['1']);
+    expect(await working('ann', 'the first', 'üüüü')).toEqual(['the first']);
     expect((await post('users/ann', { password: '12345678' }, 'PATCH')).status).toBe(200);
 
     await change('add', 'tiny');
     const renew = (password: string) =>
       change('passwd', 'tiny', { devices: [{ name: 'tiny', password }], replace: true });
     expect((await renew('1')).outcome).toBe('changed');
-    await post('users/tiny', { role: 'viewer' }, 'PATCH');
+    await post('users/tiny', { role: 'viewer', password: '12345678' }, 'PATCH');
     expect((await renew('2')).outcome).toBe('invalid');
   });
 

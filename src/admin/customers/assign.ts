@@ -66,6 +66,11 @@ export async function assignDevices(
   );
   // An erasure cancels the commands itself, and hides its device from the next customer until it is done.
   const erased = choice === 'erase' ? leaving : [];
+  const erasedRetained = new Map<string, string[] | undefined>();
+  await mapConcurrently(erased, NAMES_PENDING_MAX, async (name) => {
+    const filters = deviceTopicsOf(hub.settings).filters('commands', name);
+    erasedRetained.set(name, (await target.messaging?.devices.retainedTopics(filters))?.sort());
+  });
   const unstarted = erased.length > 0 ? await startErasure(target, actor, erased) : [];
   const moving = names.filter(
     (name) => !histories.has(name) && !erased.includes(name) && customers.isMoving(name),
@@ -86,6 +91,7 @@ export async function assignDevices(
     ...(erased.includes(name) && {
       erasedRecords: survey?.records.get(name),
       isCountComplete: survey?.isComplete,
+      retainedCommands: erasedRetained.get(name) ?? [],
     }),
     ...cancellations.get(name),
   }));

@@ -639,9 +639,11 @@ function* schemaRegistry({ target: { hub } }: CheckContext): Generator<Problem> 
 
 function* invalidValues({ target: { hub }, principal }: CheckContext): Generator<Problem> {
   for (const topic of validatedTopics(hub, principal)) {
-    const { invalid, lastFailure } = hub.validation.status(topic);
+    const { invalid, lastFailure, notKept, lastNotKept } = hub.validation.status(topic);
     if (lastFailure === null || lastFailure.atMs < hub.clock.now() - RECENT_DROP_MS) continue;
-    const message = `topic "${topic.name}" has refused values that do not match its schema: ${invalid}`;
+    const lost =
+      lastNotKept === null ? '' : `. Its rejects topic lacks ${notKept} of them: ${lastNotKept.reason}`;
+    const message = `topic "${topic.name}" has refused values that do not match its schema: ${invalid}${lost}`;
     yield warning('schema-mismatch', message, pageLink('topics', { topic: topic.name }));
   }
 }

@@ -8,12 +8,12 @@ import { ownTemplates } from './templates.ts';
 const LISTED_MS = 24 * 3_600_000;
 const LISTED_MAX = 1000;
 
-type Host = Pick<Hub, 'access' | 'clock' | 'rules' | 'settings' | 'users'>;
+type Host = Pick<Hub, 'access' | 'arrivals' | 'clock' | 'rules' | 'settings' | 'users'>;
 
 export class WithheldReadings {
   readonly #hub: Host;
-  /** The monotonic time of each device's last withheld reading on this node, oldest first. */
-  readonly #recent = new Map<string, number>();
+  /** The monotonic time and the arrival stamp of each device's last withheld reading on this node, oldest first. */
+  readonly #recent = new Map<string, { readonly atMs: number; readonly stamp: number }>();
   #cached: { readonly version: number; readonly templates: readonly string[] } | undefined;
 
   constructor(hub: Host) {
@@ -36,16 +36,18 @@ export class WithheldReadings {
     return true;
   }
 
-  /** The devices that had a reading withheld on this node in the last day. */
-  devices(): string[] {
+  /** The devices that had a reading withheld on this node in the last day, and after their latest erasure. */
+  devices(erasedStampOf: (name: string) => number): string[] {
     const sinceMs = this.#hub.clock.monotonic() - LISTED_MS;
-    return [...this.#recent].flatMap(([name, atMs]) => (atMs > sinceMs ? name : []));
+    return [...this.#recent].flatMap(([name, { atMs, stamp }]) =>
+      atMs > sinceMs && stamp > erasedStampOf(name) ? name : [],
+    );
   }
 
   #note(name: string): void {
     const recent = this.#recent;
     recent.delete(name);
-    recent.set(name, this.#hub.clock.monotonic());
+    recent.set(name, { atMs: this.#hub.clock.monotonic(), stamp: this.#hub.arrivals.next() });
     if (recent.size > LISTED_MAX) recent.delete(recent.keys().next().value!);
   }
 

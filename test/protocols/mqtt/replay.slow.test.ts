@@ -142,7 +142,9 @@ describe('a replay subscription', () => {
       });
       expect(await reader.expect('suback')).toMatchObject({
         granted: [0x83],
-        properties: { reasonString: expect.stringMatching(/without a time zone; write 2023-11-14T22:00Z/) },
+        properties: {
+          reasonString: expect.stringMatching(/without a time zone; write it in UTC, and end it with Z$/),
+        },
       });
       expect(await subscribe(reader, 'a/#', '2023-11-14')).toBe(1);
       expect(await values(reader, 10)).toBe('0123456789');

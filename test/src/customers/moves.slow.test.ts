@@ -74,6 +74,7 @@ describe.each(['one node', 'replicated'] as const)('%s', { timeout: 120_000 }, (
     expect((await fleet.polylog('status')).out).toMatch(/readings of a-1 .*\$withheld\/#/);
     await run(fleet, 'devices erase a-1 --yes');
     expect(await withheld()).toEqual([]);
+    expect((await fleet.polylog('status')).out).not.toContain('withheld');
   });
 
   test("a customer's sessions get the readings that arrive while an erasure waits", async () => {
@@ -178,6 +179,10 @@ describe.each(['one node', 'replicated'] as const)('%s', { timeout: 120_000 }, (
     expect(await retained()).toEqual(['fresh', 'kept', 'undone']);
     await run(fleet, 'devices assign kept fresh --customer borg --keep-history');
     expect(await retained()).toEqual(['fresh', 'undone']);
+    expect(await run(fleet, 'devices assign undone --customer borg --erase')).toContain(
+      'Retained command cleared: commands/undone/door\n',
+    );
+    expect(await retained()).toEqual(['fresh']);
   });
 });
 

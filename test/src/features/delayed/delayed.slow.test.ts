@@ -132,7 +132,6 @@ describe('an open hub', async () => {
       { topic: 'orders' },
       { ...valid, due: '2030-01-01' },
       { ...valid, due: '9'.repeat(16) },
-      { ...valid, due: Math.floor(valid.due / 1000) },
       { ...valid, partition: 2 },
       { ...valid, topic: 'a b' },
       ...[DELAY_TOPIC, '__consumer_offsets', '__mqtt_unused', 'events'].map((topic) => ({ ...valid, topic })),

@@ -555,6 +555,16 @@ describe('an open hub', async () => {
     ]);
   });
 
+  it('lists the messages that a missing rejects topic has not kept', async () => {
+    await create('orphan', 'absent');
+    await errorOf('orphan', record(BAD));
+    expect((await request('GET', '/api/v1/problems')).body.items).toContainEqual(
+      expect.objectContaining({
+        message: expect.stringMatching(/"orphan".*lacks 1 of them: topic "absent" does not exist/),
+      }),
+    );
+  });
+
   it('refuses a topic as its own rejects topic', async () => {
     const config = { 'polylog.schema.rejects.topic': 'own' };
     const refusal = {
