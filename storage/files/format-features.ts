@@ -9,6 +9,7 @@ export const FORMAT_FEATURES = [
   'customers',
   'customer-names',
   'deferred-queues',
+  'sink-dead-letters',
 ] as const;
 
 export type FormatFeature = (typeof FORMAT_FEATURES)[number];

@@ -486,6 +486,7 @@ export class PartitionCopier {
     const topic = this.#context.deadLetterTopicOf(this.partition);
     if (topic !== undefined)
       await writeDeadLetter(hub, topic, { sink: options.name, source: this.partition, record, reason });
+    if (topic !== undefined && hub.cluster.multiNode === undefined) hub.markFormat?.('sink-dead-letters');
     if (topic === undefined || allowsFeature(hub.cluster, 'sink-dead-letters'))
       this.undelivered.add(
         record.offset,

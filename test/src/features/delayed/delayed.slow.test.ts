@@ -277,7 +277,10 @@ it('settles an interrupted append and a QoS 2 flow after a restart', async () =>
     message: 'no',
   });
   clock.skip(HOUR_MS);
-  await untilSummary(hub, { pending: 2, overdueReason: 'Cannot append to plant/0: no' });
+  await untilSummary(hub, {
+    pending: 2,
+    overdueReason: 'Cannot append to plant/0: plant-0 cannot be read: no',
+  });
   await running.stop();
 
   running = await start();
