@@ -16,10 +16,10 @@ const kafka: Environment = {
   directory: join(cacheDirectory, 'python-kafka'),
   packages: [
     'kafka-python==3.0.13',
-    'confluent-kafka==2.16.2',
+    'confluent-kafka==2.17.0',
     'aiokafka==0.15.0',
     // Compression codecs for kafka-python and aiokafka.
-    'cramjam==2.16.0',
+    'cramjam==2.16.1',
     'python-snappy==0.7.3',
     'lz4==4.4.5',
     'zstandard==0.26.0',
@@ -28,10 +28,10 @@ const kafka: Environment = {
 
 const serializers: Environment = {
   directory: join(cacheDirectory, 'python-serializers'),
-  packages: ['confluent-kafka[avro,json,protobuf]==2.16.2', 'protobuf==7.37.1'],
+  packages: ['confluent-kafka[avro,json,protobuf]==2.17.0', 'protobuf==7.37.1'],
 };
 
-const mqtt: Environment = { directory: join(cacheDirectory, 'python-mqtt'), packages: ['paho-mqtt==2.2.0'] };
+const mqtt: Environment = { directory: join(cacheDirectory, 'python-mqtt'), packages: ['paho-mqtt==2.2.1'] };
 
 /** Returns the reason if Python is unavailable. */
 export const preparePython = (): Promise<string | undefined> => prepare(msgpack);
