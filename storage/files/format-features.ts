@@ -10,6 +10,7 @@ export const FORMAT_FEATURES = [
   'customer-names',
   'deferred-queues',
   'sink-dead-letters',
+  'aedes-expiries',
 ] as const;
 
 export type FormatFeature = (typeof FORMAT_FEATURES)[number];
