@@ -3,7 +3,6 @@
 import { mapConcurrently } from '../../storage/base/concurrently.ts';
 import { parseTimeSpec } from '../../storage/base/time-spec.ts';
 import { type InvalidTime, UTC } from '../../storage/base/time-text.ts';
-import { systemTimeZone } from '../../storage/base/time-zone.ts';
 import type { Scope } from '../mapping/scopes.ts';
 import type { Hub, Partition } from '../port/index.ts';
 import { hasOffset, unixTimeInsteadOfOffset } from '../records/offset-or-time.ts';
@@ -14,6 +13,7 @@ const FILTER_PREFIX = '$replay/';
 /** Numbers from this value (2001-09-09 in epoch milliseconds) are timestamps of any age, unless a log has them as offsets. */
 const TIMESTAMP_MIN_MS = 1_000_000_000_000;
 const CONCURRENT_LOOKUPS_MAX = 16;
+const HALF_YEAR_MS = 182 * 86_400_000;
 
 export type ReplayStart =
   | { readonly offset: number | 'latest'; readonly timeMs?: undefined }
@@ -22,11 +22,16 @@ export type ReplayStart =
 export function parseReplayStart(text: string, nowMs: number): ReplayStart | InvalidTime {
   if (/^\d{1,13}$/.test(text)) return { offset: Number(text) };
   // On any other hub, the client may mean its own zone, the hub's or UTC.
-  const time = parseTimeSpec(text, nowMs, systemTimeZone().isUtc ? UTC : undefined);
+  const time = parseTimeSpec(text, nowMs, isSystemZoneUtc(nowMs) ? UTC : undefined);
   if ('message' in time) return time;
   return time.kind === 'time'
     ? { timeMs: time.timestampMs }
     : { offset: time.kind === 'earliest' ? 0 : 'latest' };
+}
+
+/** Temporal cannot name the zone if TZ is empty, a path or a POSIX zone such as CST-8. */
+function isSystemZoneUtc(nowMs: number): boolean {
+  return [nowMs, nowMs + HALF_YEAR_MS].every((timeMs) => new Date(timeMs).getTimezoneOffset() === 0);
 }
 
 /** Why the start is invalid, for the reason string of a SUBACK. */

@@ -1,9 +1,8 @@
 // Time zones, on Temporal. A Temporal call takes microseconds, so the offsets are cached for the paths of single records.
 /// <reference lib="esnext.temporal" />
-import type { LocalZone } from './time-text.ts';
+import { DATE_MS_MAX, type LocalZone } from './time-text.ts';
 
 const DAY_MS = 86_400_000;
-const DATE_MS_MAX = 8.64e15;
 const CACHED_ZONES_MAX = 32;
 const CACHED_DAYS_MAX = 4096;
 
@@ -27,11 +26,6 @@ export function timeZoneOf(name: string): TimeZone {
   return zone;
 }
 
-/** The zone of this process. */
-export function systemTimeZone(): TimeZone {
-  return timeZoneOf(Temporal.Now.timeZoneId());
-}
-
 /** Whether the text names a zone. An offset such as "+02:00" is no name. */
 export function isTimeZoneName(text: string): boolean {
   try {
@@ -47,11 +41,6 @@ export class TimeZone implements LocalZone {
 
   constructor(name: string) {
     this.name = new Temporal.ZonedDateTime(0n, name).timeZoneId;
-  }
-
-  /** True also for aliases such as Etc/UTC and GMT. */
-  get isUtc(): boolean {
-    return this.#at(0).equals(new Temporal.ZonedDateTime(0n, 'UTC'));
   }
 
   /** Local time minus UTC. */

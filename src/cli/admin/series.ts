@@ -2,7 +2,7 @@
 
 import { Option } from 'commander';
 import { formatDuration } from '../../../storage/base/time-spec.ts';
-import { systemTimeZone, timeZoneOf } from '../../../storage/base/time-zone.ts';
+import { timeZoneOf } from '../../../storage/base/time-zone.ts';
 import { csvTime } from '../../admin/csv.ts';
 import { fieldsOfLabel } from '../../admin/prometheus/field-label.ts';
 import { seriesCsv } from '../../admin/series/csv.ts';
@@ -112,7 +112,9 @@ function quotedSpellings(field: string): string[] {
 /** Midnight in the named zone, or else in the caller's. The hub reports an invalid name. */
 function today(timeZone: string | undefined): string {
   try {
-    return String((timeZone ? timeZoneOf(timeZone) : systemTimeZone()).bucketStart(DAY_MS, Date.now()));
+    return String(
+      timeZone ? timeZoneOf(timeZone).bucketStart(DAY_MS, Date.now()) : new Date().setHours(0, 0, 0, 0),
+    );
   } catch {
     return 'now';
   }

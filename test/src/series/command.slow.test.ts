@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { setSystemZone } from '../../helpers/system-zone.ts';
 import { runCommand } from '../cli/run-command.ts';
 import { appendReadings, HOUR, hubToml, MINUTE, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
 
@@ -50,11 +51,15 @@ it('explains an empty result, and fails for a partial one', async () => {
   });
 });
 
-it('starts at local midnight with --from today', async () => {
-  const midnights = [new Date().setHours(0, 0, 0, 0)];
-  const { out } = await runCommand(hub, 'series plant/a --from today -o json');
-  expect([...midnights, new Date().setHours(0, 0, 0, 0)]).toContain(JSON.parse(out).fromMs);
-});
+it.each(['', 'CST-8', 'America/Chicago'])(
+  'starts --from today at local midnight with TZ="%s"',
+  async (zone) => {
+    setSystemZone(zone);
+    const midnights = [new Date().setHours(0, 0, 0, 0)];
+    const { out } = await runCommand(hub, 'series plant/a --from today -o json');
+    expect([...midnights, new Date().setHours(0, 0, 0, 0)]).toContain(JSON.parse(out).fromMs);
+  },
+);
 
 it('suggests a wildcard when `last` finds no topic', async () => {
   expect(await runCommand(hub, 'last plant')).toMatchObject({

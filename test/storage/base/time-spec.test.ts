@@ -5,6 +5,7 @@ import { parseResetTarget } from '../../../src/admin/groups/reset-target.ts';
 import { parseTimeQuery } from '../../../src/admin/http/time-query.ts';
 import { parseReadPosition } from '../../../src/admin/records/position.ts';
 import { parseRange } from '../../../src/cli/messages/range.ts';
+import { setSystemZone } from '../../helpers/system-zone.ts';
 
 const NOW_MS = Date.UTC(2026, 8, 2);
 
@@ -58,6 +59,21 @@ it.each(['2026-02-30', '2026-02-29T00:00Z', '2026-04-31T10:00Z', '0001-13-01', '
     expect(parseReplayStart(text, NOW_MS)).toHaveProperty('message');
   },
 );
+
+it.each([
+  ['', true],
+  ['CST-8', false],
+  ['SystemV/EST5', false],
+  ['Europe/London', false],
+])('reads a replay start on a hub with TZ="%s", even if that names no zone', (zone, isUtc) => {
+  setSystemZone(zone);
+  for (const nowMs of [NOW_MS, Date.UTC(2027, 0)]) {
+    expect(parseReplayStart('earliest', nowMs)).toEqual({ offset: 0 });
+    expect(parseReplayStart('2026-09-02T00:00', nowMs)).toMatchObject(
+      isUtc ? { timeMs: NOW_MS } : { cause: 'no-zone' },
+    );
+  }
+});
 
 it('rejects a bare integer as a reset target', () => {
   expect(parseResetTarget(String(NOW_MS), NOW_MS)).toHaveProperty('message');
