@@ -176,9 +176,9 @@ describe('admin clients', () => {
       groupId: 'altering',
       topics: [{ name: 'altered', partitionOffsets }],
     });
-    expect((await admin.listGroups()).get('altering')).toMatchObject({ id: 'altering', state: 'EMPTY' });
+    expect((await admin.listGroups()).get('altering')).toMatchObject({ id: 'altering', state: 'Empty' });
     expect((await admin.describeGroups({ groups: ['altering'] })).get('altering')).toMatchObject({
-      state: 'EMPTY',
+      state: 'Empty',
     });
     const [listed] = await admin.listConsumerGroupOffsets({ groups: ['altering'] });
     expect(listed?.topics).toMatchObject([

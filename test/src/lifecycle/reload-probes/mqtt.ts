@@ -295,5 +295,9 @@ export const MQTT_PROBES: Probes = {
       { file: 'src/series/devices.slow.test.ts', title: 'applies a reloaded rule to stored messages' },
     ]),
   ),
+  'readings.*.time_zone': {
+    file: 'src/series/devices.slow.test.ts',
+    title: "reads a PLC's local times in the zone of its rule, also after a query has been cached",
+  },
   'mapping.*.isolation': other('reloads the isolation level without duplicating records'),
 };
