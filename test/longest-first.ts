@@ -5,7 +5,7 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node';
 /** Alternates single-core tests with tests that also load a second core through child processes or disk I/O. */
 const LONGEST: readonly string[] = [
   'simulation/simulation.slow.test.ts',
-  'protocols/mqtt/roaming/roaming.slow.test.ts',
+  'protocols/mqtt/roaming/roaming.long.test.ts',
   'crash/storage-programs.slow.test.ts',
   'crash/store-kill.slow.test.ts',
   'crash/storage-programs-2.long.test.ts',

@@ -6,7 +6,7 @@ import { expect, it } from 'vitest';
 
 const ROOT = join(import.meta.dirname, '../..');
 const CONNECTIONS = 'protocols/mqtt/device-limits.slow.test.ts';
-const HANDSHAKES = 'end-to-end/slow-handshakes.slow.test.ts';
+const HANDSHAKES = 'end-to-end/slow-handshakes.long.test.ts';
 const UPLOADS = 'protocols/mqtt/server/input/uploads.test.ts';
 const PHOTOS = 'protocols/mqtt/server/input/slow-packets.test.ts';
 

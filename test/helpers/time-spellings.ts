@@ -1,4 +1,4 @@
-// Spellings of one time. end-to-end/time-spellings.slow.test.ts gives them to every interface of a hub, and
+// Spellings of one time. end-to-end/time-spellings.long.test.ts gives them to every interface of a hub, and
 // interop/postgres-writer.ts to a PostgreSQL sink.
 
 export const MEANT_MS = Date.UTC(2026, 6, 1, 10);

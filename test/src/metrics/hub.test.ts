@@ -47,7 +47,7 @@ describe('/metrics', () => {
       .filter(([name]) => !/^schema_(validations|rejects)_/.test(name))
       // These need `[backup]`; see test/src/backup/points/service.long.test.ts.
       .filter(([name]) => !name.startsWith('backup_'))
-      // These need a bridge or a sink; see test/end-to-end/backlogs.slow.test.ts.
+      // These need a bridge or a sink; see test/end-to-end/backlogs.long.test.ts.
       .filter(([name]) => !name.startsWith('backlog_'))
       // This appears after ten minutes.
       .filter(([name]) => name !== 'log_flushed_bytes_per_day')

@@ -1,4 +1,4 @@
-// The parser against Temporal. end-to-end/time-spellings.slow.test.ts has the spellings.
+// The parser against Temporal. end-to-end/time-spellings.long.test.ts has the spellings.
 import * as fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { parseTime } from '../../../storage/base/time-text.ts';

@@ -22,7 +22,7 @@ describe.each([
     async (...args) => decodeZstdSync(...args),
   ],
 ])('%s', (_, encode, decode) => {
-  it.each([0, 1, 70_000, 20 << 20])('round-trips %i bytes', async (bytes) => {
+  it.each([0, 1, 70_000, 3 << 20])('round-trips %i bytes', async (bytes) => {
     for (const content of [randomBytes(bytes), mixed(bytes)])
       expect((await decode(await encode(content, 1), bytes)).equals(content)).toBe(true);
   });

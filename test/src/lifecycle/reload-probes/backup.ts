@@ -10,7 +10,7 @@ export const BACKUP_PROBES = {
     title: 'starts, changes and stops backups on a reload',
   }),
   ...each(keys('addressing old_versions check_per_day'), {
-    file: 'src/backup/points/s3.slow.test.ts',
+    file: 'src/backup/points/s3.long.test.ts',
     title: 'applies the addressing, the treatment of versions and the download budget on a reload',
   }),
   ...each(keys('endpoint region access_key_id secret_access_key session_token ca'), {

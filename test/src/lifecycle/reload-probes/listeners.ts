@@ -104,7 +104,7 @@ export const LISTENER_PROBES: Probes = {
   'listener.*.tls.client_auth': probe(['request', 'require'], ADMITTED, connectingWithTls({}), TLS),
   'listener.*.tls.client_name': probe(['cn', 'san-dns'], [0, 0x87], connectingWithTls({ cert, key }), TLS),
   'listener.*.tls.record_size_max': {
-    file: 'end-to-end/tls-records.slow.test.ts',
+    file: 'end-to-end/tls-records.long.test.ts',
     title: 'a reload changes the record size of new connections',
   },
   'listener.*.tls.crl': {

@@ -90,11 +90,11 @@ export const MQTT_PROBES: Probes = {
     title: 'announces the connected devices when a reload names another topic',
   },
   'mqtt.receipts_topic': {
-    file: 'end-to-end/receipts.slow.test.ts',
+    file: 'end-to-end/receipts.long.test.ts',
     title: 'starts when a reload names the topic',
   },
   'mqtt.receipts_for': {
-    file: 'end-to-end/commands.slow.test.ts',
+    file: 'end-to-end/commands.long.test.ts',
     title: 'writes receipts only for the topics of mqtt.receipts_for',
   },
   ...Object.fromEntries(
@@ -143,11 +143,11 @@ export const MQTT_PROBES: Probes = {
     { 'access.*.user': '*', 'access.*.deny': ['write'], 'access.*.mqtt': 'denied' },
   ),
   'mqtt.keep_commands': {
-    file: 'end-to-end/kept-commands.slow.test.ts',
+    file: 'end-to-end/kept-commands.long.test.ts',
     title: 'a reload turns the key on and off for an existing fleet',
   },
   'mqtt.command_lifetime': {
-    file: 'end-to-end/command-lifetime.slow.test.ts',
+    file: 'end-to-end/command-lifetime.long.test.ts',
     title: 'a reload sets the lifetime of an existing fleet',
   },
   'mqtt.inflight_max': probe([1, 3], [1, 3], async (hub) => {

@@ -70,7 +70,7 @@ export const TOPIC_PROBES: Probes = {
       'cluster.replica_lag_max',
       'cluster.catch_up_rate_max',
     ],
-    { file: 'src/cluster/node.slow.test.ts', title: 'applies reloaded replication settings' },
+    { file: 'src/cluster/node.long.test.ts', title: 'applies reloaded replication settings' },
   ),
   ...each(['cluster.secret', 'cluster.previous_secret'], {
     file: 'src/cluster/peers/tcp-transport.slow.test.ts',

@@ -1,5 +1,5 @@
 // The reloadable keys of `[[volume]]`, which need directories and are tested end to end.
-const file = 'end-to-end/volume-pool.slow.test.ts';
+const file = 'end-to-end/volume-pool.long.test.ts';
 const PLACEMENT = { file, title: 'places new partitions round-robin, and follows reloads' };
 
 export const VOLUME_PROBES = {
