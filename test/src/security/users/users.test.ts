@@ -8,6 +8,7 @@ import type { UserChange } from '../../../../protocols/port/index.ts';
 import { readConfig } from '../../../../src/config/load.ts';
 import { printConfig } from '../../../../src/config/print.ts';
 import { formatIssue } from '../../../../src/config/sources.ts';
+import { hashPassword } from '../../../../src/security/users/hashing.ts';
 import { type SecureHub, startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
 import {
   accepted,
@@ -99,7 +100,7 @@ describe('logins', () => {
 
 describe('run-time users', () => {
   test('a new password ends connections and exchanges in progress, but a new role does not', async () => {
-    await put('valve', { password: SECRET, role: 'operator' });
+    await put('valve', { passwordHash: await hashPassword(SECRET), role: 'operator' });
     const client = await connectAsync({
       host: '127.0.0.1',
       port: running.port('mqtt'),
