@@ -2,6 +2,8 @@
 import { promisify } from 'node:util';
 import {
   constants,
+  createZstdCompress,
+  type ZstdCompress,
   type ZstdOptions,
   zstdCompress,
   zstdCompressSync,
@@ -28,6 +30,33 @@ export function encodeZstdSync(content: Buffer, level: number): Buffer {
   return trim(zstdCompressSync(content, options), options);
 }
 
+/** Compresses one frame at a time on libuv's thread pool. Creating a context for each would double the CPU time for 64 KiB. */
+export class ZstdEncoder implements Disposable {
+  readonly #stream: ZstdCompress;
+
+  constructor(level: number) {
+    this.#stream = createZstdCompress({ flush: constants.ZSTD_e_end, params: paramsOf(level) });
+  }
+
+  /** The result is a copy. */
+  encode(content: Buffer): Promise<Buffer> {
+    return runLongJob(async () => {
+      const parts: Buffer[] = [];
+      const { promise, resolve, reject } = Promise.withResolvers<unknown>();
+      const collect = (part: Buffer): number => parts.push(part);
+      this.#stream.on('data', collect).once('error', reject).write(content, resolve);
+      const error = await promise;
+      this.#stream.off('data', collect).off('error', reject);
+      if (error) throw error;
+      return Buffer.concat(parts);
+    });
+  }
+
+  [Symbol.dispose](): void {
+    this.#stream.destroy();
+  }
+}
+
 /** Decodes consecutive frames on libuv's thread pool. See {@link isInvalidZstd} for its errors. */
 export async function decodeZstd(frames: Buffer, contentBytesMax: number): Promise<Buffer> {
   const options = decoding(contentBytesMax);
@@ -48,9 +77,13 @@ function encoding({ length }: Buffer, level: number): Options {
   return {
     // At least ZSTD_COMPRESSBOUND.
     chunkSize: length + (length >>> 8) + constants.Z_MIN_CHUNK,
-    // A block of a compressed segment must have the frame header descriptor 0.
-    params: { [constants.ZSTD_c_compressionLevel]: level, [constants.ZSTD_c_contentSizeFlag]: 0 },
+    params: paramsOf(level),
   };
+}
+
+function paramsOf(level: number): ZstdOptions['params'] {
+  // A block of a compressed segment must have the frame header descriptor 0.
+  return { [constants.ZSTD_c_compressionLevel]: level, [constants.ZSTD_c_contentSizeFlag]: 0 };
 }
 
 function decoding(contentBytesMax: number): Options {

@@ -11,7 +11,7 @@ import {
   encodeDirectories,
   type Sizes,
 } from './compressed-format.ts';
-import { compress } from './zstd.ts';
+import { compress, openEncoder } from './zstd.ts';
 
 interface Target {
   /** `bytes` is valid until the write resolves. */
@@ -50,9 +50,10 @@ export class CompressedWriter {
     let frames: Buffer[] = [];
     let writtenEnd = table.startOf(0);
     let block = 0;
+    using encoder = openEncoder();
     for await (const content of blocks) {
       assert(content.length === table.contentBytes(block), 'a block has the size that its position implies');
-      const frame = await compress(content);
+      const frame = await compress(content, encoder);
       frames.push(frame);
       table.add(block++, frame);
       const end = table.startOf(block);

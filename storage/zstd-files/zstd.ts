@@ -1,13 +1,25 @@
 // Compresses and decompresses the blocks of a segment.
-import { decodeZstd, decodeZstdSync, encodeZstd, encodeZstdSync, isInvalidZstd } from '../base/zstd.ts';
+import {
+  decodeZstd,
+  decodeZstdSync,
+  encodeZstd,
+  encodeZstdSync,
+  isInvalidZstd,
+  ZstdEncoder,
+} from '../base/zstd.ts';
 
 const LEVEL = 1;
 /** Up to these uncompressed sizes, a round trip to the thread pool would cost about as much as the work. */
 const SYNC_ENCODE_BYTES_MAX = 4 * 1024;
 const SYNC_DECODE_BYTES_MAX = 128 * 1024;
 
-export async function compress(content: Buffer): Promise<Buffer> {
-  return content.length > SYNC_ENCODE_BYTES_MAX ? encodeZstd(content, LEVEL) : encodeZstdSync(content, LEVEL);
+export function openEncoder(): ZstdEncoder {
+  return new ZstdEncoder(LEVEL);
+}
+
+export async function compress(content: Buffer, encoder?: ZstdEncoder): Promise<Buffer> {
+  if (content.length <= SYNC_ENCODE_BYTES_MAX) return encodeZstdSync(content, LEVEL);
+  return encoder?.encode(content) ?? encodeZstd(content, LEVEL);
 }
 
 /** Decodes consecutive frames. Returns undefined unless they are valid and hold `contentBytes` bytes. */

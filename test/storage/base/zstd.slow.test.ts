@@ -8,6 +8,7 @@ import {
   encodeZstd,
   encodeZstdSync,
   isInvalidZstd,
+  ZstdEncoder,
 } from '../../../storage/base/zstd.ts';
 import { BlockTable } from '../../../storage/zstd-files/compressed-format.ts';
 
@@ -72,4 +73,17 @@ describe.each([
   it('does not blame the input for a lack of memory', async () => {
     expect(isInvalidZstd(await decode(frame, 2 ** 52).catch((error) => error))).toBe(false);
   });
+});
+
+it('an encoder makes the same independent frames as single calls', async () => {
+  using encoder = new ZstdEncoder(1);
+  for (const content of [
+    text(65_536),
+    randomBytes(65_536),
+    text(65_536),
+    text(1),
+    mixed(65_535),
+    text(5_000),
+  ])
+    expect((await encoder.encode(content)).equals(encodeZstdSync(content, 1))).toBe(true);
 });
