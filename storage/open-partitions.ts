@@ -32,9 +32,7 @@ export class OpenPartitions {
 
   add(partition: OpenPartition): void {
     this.#byDirectory.set(partition.directory, partition);
-    const partitions = this.#byTopic.get(partition.topicId);
-    if (partitions === undefined) this.#byTopic.set(partition.topicId, new Set([partition]));
-    else partitions.add(partition);
+    this.#byTopic.getOrInsertComputed(partition.topicId, () => new Set()).add(partition);
   }
 
   /** Returns false if the partition was already removed or replaced. */

@@ -4,11 +4,7 @@ import { formatSource, type RawConfig } from './sources.ts';
 
 /** Tables inside a section are shown with dotted keys. */
 export function printConfig(tree: RawConfig): string {
-  const blocks = new Map<string, EffectiveValue[]>();
-  for (const value of effectiveValues(tree)) {
-    const section = sectionPath(value).join('.');
-    blocks.getOrInsert(section, []).push(value);
-  }
+  const blocks = Map.groupBy(effectiveValues(tree), (value) => sectionPath(value).join('.'));
   return `${[...blocks.values()].map(printBlock).join('\n\n')}\n`;
 }
 

@@ -165,6 +165,6 @@ function groupByNode(
   const groups = new Map<number, Partition[]>();
   for (const partition of partitions)
     for (const nodeId of partition.deleted ? [] : nodesOf(partition))
-      (groups.get(nodeId) ?? groups.set(nodeId, []).get(nodeId)!).push(partition);
+      groups.getOrInsert(nodeId, []).push(partition);
   return groups;
 }

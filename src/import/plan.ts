@@ -78,11 +78,7 @@ export async function planImport(
   const isSelected = selectorOf(names, patterns);
   if (await mayHideTopics(source, acls, patterns)) unread.add(UNREAD.topics);
   const positions = await readPositions(source, isSelected, ifPermitted);
-  const byTopic = new Map<string, SourcePartition[]>();
-  for (const partition of positions.partitions) {
-    if (!byTopic.has(partition.topic)) byTopic.set(partition.topic, []);
-    byTopic.get(partition.topic)!.push(partition);
-  }
+  const byTopic = Map.groupBy(positions.partitions, ({ topic }) => topic);
   const inherited = {};
   const topics = await mapConcurrently([...byTopic], CONCURRENT_REQUESTS, async ([name, partitions]) => {
     const entries = await ifPermitted(readConfigs(source, name), UNREAD.configs(name));

@@ -82,19 +82,15 @@ export class RestoredLogs {
   async write(id: number, position: number, content: Buffer): Promise<void> {
     const segment = this.#unfinished.get(id);
     if (segment === undefined) return;
-    const file = await fs.open(segment.path, 'r+');
-    try {
-      for (let at = 0; at < content.length;)
-        at += (await file.write(content, at, content.length - at, position + at)).bytesWritten;
-      await segment.pacer.onWritten(file, content.length);
-      segment.missingBytes -= content.length;
-      if (segment.missingBytes !== 0) return;
-      // Retention takes a segment's age from its modification time until it is indexed.
-      await file.utimes(new Date(segment.appendedAtMs), new Date(segment.appendedAtMs));
-      await file.sync();
-      this.#unfinished.delete(id);
-    } finally {
-      await file.close();
-    }
+    await using file = await fs.open(segment.path, 'r+');
+    for (let at = 0; at < content.length;)
+      at += (await file.write(content, at, content.length - at, position + at)).bytesWritten;
+    await segment.pacer.onWritten(file, content.length);
+    segment.missingBytes -= content.length;
+    if (segment.missingBytes !== 0) return;
+    // Retention takes a segment's age from its modification time until it is indexed.
+    await file.utimes(new Date(segment.appendedAtMs), new Date(segment.appendedAtMs));
+    await file.sync();
+    this.#unfinished.delete(id);
   }
 }

@@ -283,9 +283,7 @@ export class GroupStore {
       if (byPartition?.size === 0) offsets.delete(topic);
       return;
     }
-    const byPartition = offsets.get(topic);
-    if (byPartition === undefined) offsets.set(topic, new Map([[partition, committed]]));
-    else byPartition.set(partition, committed);
+    offsets.getOrInsertComputed(topic, () => new Map()).set(partition, committed);
   }
 
   #applyPending(

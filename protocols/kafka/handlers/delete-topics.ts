@@ -34,11 +34,7 @@ export const deleteTopics = defineApi({
       call.version >= BY_ID_VERSION_MIN
         ? request.topics
         : request.topicNames.map((name) => ({ name, topicId: ZERO_UUID }));
-    const byTopic = new Map<string, TopicRef[]>();
-    for (const ref of refs) {
-      const key = findTopic(call, ref)?.topicId ?? `${ref.topicId}/${ref.name}`;
-      byTopic.getOrInsert(key, []).push(ref);
-    }
+    const byTopic = Map.groupBy(refs, (ref) => findTopic(call, ref)?.topicId ?? `${ref.topicId}/${ref.name}`);
     const responses = await Promise.all(
       [...byTopic.values()].map((duplicates) => deleteUnlessDuplicated(request, call, duplicates)),
     );

@@ -107,10 +107,7 @@ export function groupByTopic<Item extends { readonly topicId: string }, Result>(
   toResult: (item: Item) => Result,
 ): { topicId: string; partitions: Result[] }[] {
   const topics = new Map<string, Result[]>();
-  for (const item of items) {
-    if (!topics.has(item.topicId)) topics.set(item.topicId, []);
-    topics.get(item.topicId)!.push(toResult(item));
-  }
+  for (const item of items) topics.getOrInsert(item.topicId, []).push(toResult(item));
   return [...topics].map(([topicId, partitions]) => ({ topicId, partitions }));
 }
 

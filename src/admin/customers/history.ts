@@ -79,8 +79,7 @@ async function findRecorded(
 
   const candidatesByLog = new Map<Partition, string[]>();
   for (const name of names)
-    for (const log of partitionsOf(hub, filters.of([name])))
-      (candidatesByLog.get(log) ?? candidatesByLog.set(log, []).get(log)!).push(name);
+    for (const log of partitionsOf(hub, filters.of([name]))) candidatesByLog.getOrInsert(log, []).push(name);
   const deadline = hub.clock.setTimer(SEARCH_MS_MAX, () => scanner.cancel());
   try {
     for (const [log, candidates] of candidatesByLog) {

@@ -137,8 +137,7 @@ const NODE_CHECKS: readonly Check[] = [
 export async function nodeProblems(context: CheckContext): Promise<Problem[]> {
   const problems: Problem[] = [];
   for (const check of NODE_CHECKS) {
-    const found: Problem[] = [];
-    for await (const problem of check(context)) found.push(problem);
+    const found = await Array.fromAsync(check(context));
     problems.push(...found.slice(0, PROBLEMS_PER_CHECK_MAX));
     const next = found[PROBLEMS_PER_CHECK_MAX];
     if (next === undefined) continue;

@@ -79,12 +79,8 @@ function responseDescription({ url, schema }: DocumentedRoute, status: string): 
 }
 
 function errorCodesByStatus(route: DocumentedRoute): Map<number, ErrorCode[]> {
-  const byStatus = new Map<number, ErrorCode[]>();
-  for (const code of new Set([...commonErrorCodes(route), ...(route.config?.errorCodes ?? [])])) {
-    const status = ERROR_STATUS[code];
-    byStatus.set(status, [...(byStatus.get(status) ?? []), code]);
-  }
-  return byStatus;
+  const codes = new Set([...commonErrorCodes(route), ...(route.config?.errorCodes ?? [])]);
+  return Map.groupBy(codes, (code) => ERROR_STATUS[code]);
 }
 
 function commonErrorCodes({ method, schema = {}, config }: DocumentedRoute): ErrorCode[] {

@@ -142,10 +142,6 @@ export async function deleteGeneration(repository: Repository, generation: strin
 }
 
 export function byGeneration(points: readonly ListedPoint[]): Map<string, ListedPoint[]> {
-  const generations = new Map<string, ListedPoint[]>();
-  for (const point of points) {
-    if (!generations.has(point.generation)) generations.set(point.generation, []);
-    generations.get(point.generation)!.push(point);
-  }
+  const generations = Map.groupBy(points, ({ generation }) => generation);
   return generations;
 }

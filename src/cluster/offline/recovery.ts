@@ -294,9 +294,8 @@ class Recovery {
   }
 
   #recoverPartitions(): Entry[] {
-    const logsByKey = new Map<string, SurveyedLog[]>();
-    for (const log of this.#state.surveyed.flatMap((id) => this.#readItems<SurveyedLog>(SURVEY_PREFIX, id)))
-      logsByKey.set(log.key, [...(logsByKey.get(log.key) ?? []), log]);
+    const logs = this.#state.surveyed.flatMap((id) => this.#readItems<SurveyedLog>(SURVEY_PREFIX, id));
+    const logsByKey = Map.groupBy(logs, ({ key }) => key);
     const leftOut = this.#options.without?.filter((id) => !this.#state.surveyed.includes(id));
     const partitions = [...this.#view.allPartitions()].map(({ topic, partition, record }) => {
       const key = partitionKey(this.#view.topics.get(topic)!.value.topicId, partition);

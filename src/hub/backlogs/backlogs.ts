@@ -170,9 +170,8 @@ export class Backlogs implements BacklogGuard, Service {
     if (this.#latest !== undefined && nowMs - (this.#latest.atMs ?? nowMs) < OFFSETS_AGE_MAX_MS)
       return this.#latest.reports;
     const reports = this.#askAll(FORWARDERS_METHOD, null, () => this.#localForwarders()).then((replies) => {
-      const byName = new Map<string, Forwarder[]>();
-      for (const forwarder of replies.flatMap(({ reply }) => reply))
-        byName.set(forwarderKey(forwarder), [...(byName.get(forwarderKey(forwarder)) ?? []), forwarder]);
+      const forwarders = replies.flatMap(({ reply }) => reply);
+      const byName = Map.groupBy(forwarders, forwarderKey);
       if (this.#latest?.reports === reports) this.#latest.atMs = clock.monotonic();
       return [...byName.values()];
     });

@@ -22,12 +22,7 @@ export function hasLeftLog({ partition, offset }: LastValue): boolean {
 }
 
 export function inLogOrder(values: readonly LastValue[]): LastValue[] {
-  const byPartition = new Map<Partition, LastValue[]>();
-  for (const value of values) {
-    const others = byPartition.get(value.partition);
-    if (others === undefined) byPartition.set(value.partition, [value]);
-    else others.push(value);
-  }
+  const byPartition = Map.groupBy(values, ({ partition }) => partition);
   return [...byPartition.values()].flatMap((list) => list.sort((left, right) => left.offset - right.offset));
 }
 

@@ -206,9 +206,8 @@ export class Qos2Recovery {
 
   /** Advances the checkpoints to `ends`, but not past `pendingAppends`, which a scan must still find. */
   async #advance(ends: readonly LogPosition[], pendingAppends: readonly LogPosition[]): Promise<void> {
-    const byTopic = new Map<string, LogPosition[]>();
-    for (const end of clampEnds([...pendingAppends, ...this.#unappliedPositions()], ends))
-      byTopic.set(end.topicId, [...(byTopic.get(end.topicId) ?? []), end]);
+    const clamped = clampEnds([...pendingAppends, ...this.#unappliedPositions()], ends);
+    const byTopic = Map.groupBy(clamped, ({ topicId }) => topicId);
     for (const [topicId, positions] of byTopic) {
       const storedCheckpoints = this.#store.checkpointsOf(topicId);
       const isNew = positions.some(

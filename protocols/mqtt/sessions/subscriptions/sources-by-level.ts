@@ -10,9 +10,7 @@ export class SourcesByLevel<Source> {
   /** @param level undefined if the partition has no records to consider */
   add(level: string | undefined, source: Source): void {
     if (level === undefined) return;
-    const sources = this.#byLevel.get(level);
-    if (sources === undefined) this.#byLevel.set(level, new Set([source]));
-    else sources.add(source);
+    this.#byLevel.getOrInsertComputed(level, () => new Set()).add(source);
   }
 
   /** The partitions that may match one of the filters. A partition can appear twice. */

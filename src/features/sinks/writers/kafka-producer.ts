@@ -147,11 +147,8 @@ export class PartitionProducer {
 
   async #drain(queues: readonly Queue[], signal: AbortSignal): Promise<void> {
     for (let failures = 0; ;) {
-      const byLeader = new Map<string | undefined, Queue[]>();
-      for (const queue of queues.filter(({ records, storedCount }) => storedCount < records.length)) {
-        const leader = this.#route!.leaders[queue.partition];
-        byLeader.set(leader, [...(byLeader.get(leader) ?? []), queue]);
-      }
+      const unstored = queues.filter(({ records, storedCount }) => storedCount < records.length);
+      const byLeader = Map.groupBy(unstored, ({ partition }) => this.#route!.leaders[partition]);
       if (byLeader.size === 0) return;
       const results = await Promise.allSettled(
         [...byLeader].map(([leader, led]) => this.#produce(leader, led, signal)),
