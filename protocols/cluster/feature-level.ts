@@ -19,6 +19,8 @@ export const FEATURE_LEVELS = {
   'bridge-losses': 11,
   /** An older node would cancel the redrive of a sink's dead-lettered record, and count it as lost when it leaves the log. */
   'sink-dead-letters': 11,
+  /** An older node refuses a sink's view with `filtered`, `waiting` or the kind `parquet`. */
+  'sink-files': 11,
 } as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;

@@ -8,6 +8,8 @@ export interface SinkOptions {
   readonly topics: readonly string[];
   /** MQTT topic filters. If empty, every record matches. */
   readonly mqttFilters: readonly string[];
+  /** A condition on the fields of a record, as in `consume --where`. */
+  readonly where: string | undefined;
   readonly from: 'earliest' | 'latest';
   readonly deadLetterTopic: string | undefined;
   /** Sends values of registered schemas and of Sparkplug B as JSON. */
@@ -123,6 +125,7 @@ export interface SinkView {
   readonly skipped: number;
   readonly lost: number;
   readonly looped: number;
+  readonly filtered: number;
   readonly held: number;
   readonly givenUp: number;
   readonly undismissed: SinkLosses;

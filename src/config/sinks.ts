@@ -4,6 +4,7 @@ import * as z from 'zod';
 import { isTopicFilter } from '../../protocols/mapping/topic-filter.ts';
 import type { SinkOptions, SinkTarget } from '../../protocols/port/index.ts';
 import { isTimeZoneName } from '../../storage/base/time-zone.ts';
+import { FieldExpression, InvalidCondition } from '../features/schemas/decoding/field-expression.ts';
 import { clientTlsKeys, clientTlsRules, resolveClientTls } from './client-tls.ts';
 import { illegalTopicName, isReservedTopicName } from './definitions/topic-names.ts';
 import { parseHeader } from './http-header.ts';
@@ -110,6 +111,10 @@ export const sinkSchema = z.strictObject({
     form: 'list of filters',
     description: 'Copies only the records whose MQTT topic matches one of these filters. Empty: all records.',
   }),
+  where: text.optional().meta({
+    description:
+      'Copies only the records whose [fields match](../guides/sinks.md#selecting-records), such as "celsius > 80".',
+  }),
   from: z.enum(['earliest', 'latest']).prefault('earliest').meta({
     description: 'Where the sink starts in existing topics. Topics created later are always copied in full.',
   }),
@@ -175,6 +180,7 @@ export function resolveSink(sink: ValidatedSink, workingDirectory: string): Sink
     name: sink.name,
     topics: [...new Set(sink.topics)],
     mqttFilters: [...new Set(sink.mqtt)],
+    where: sink.where,
     from: sink.from,
     deadLetterTopic: sink.dead_letter_topic,
     decodes: sink.decode,
@@ -252,7 +258,7 @@ function tlsOf({ tls }: ValidatedSink, postgres: PostgresUrl | undefined): Valid
 
 export function* sinkRules(sinks: readonly Indexed<ValidatedSink>[]): Generator<RuleViolation> {
   for (const { index, value } of sinks) {
-    for (const found of [...sourceRules(value), ...targetRules(value)])
+    for (const found of [...sourceRules(value), ...whereRules(value), ...targetRules(value)])
       yield { ...found, path: ['sink', index, ...found.path] };
   }
 }
@@ -280,6 +286,22 @@ function* sourceRules({ topics, mqtt, dead_letter_topic }: ValidatedSink): Gener
     ? 'the sink copies this topic; choose another'
     : topicProblem(dead_letter_topic);
   if (reason !== undefined) yield violation('dead_letter_topic', 'cannot take dead letters', reason);
+}
+
+function* whereRules({ where, upsert }: ValidatedSink): Generator<RuleViolation> {
+  if (where === undefined) return;
+  if (upsert !== undefined)
+    yield violation(
+      'where',
+      'cannot be used with upsert, because a row would keep the last value that matched',
+      'remove one, and filter in the query',
+    );
+  try {
+    new FieldExpression(where);
+  } catch (error) {
+    if (!(error instanceof InvalidCondition)) throw error;
+    yield violation('where', `is invalid: ${error.message}`, error.hint);
+  }
 }
 
 function topicProblem(name: string): string | undefined {

@@ -186,7 +186,7 @@ export const METRICS = {
   sink_paused: gauge('1 if this node owns the sink and it is paused', 'sink'),
   sink_lag: gauge('Offsets that the sink has yet to read; 0 on nodes that do not run it', 'sink'),
   sink_records_total: counter(
-    'Records that were written, dead-lettered, skipped, lost or omitted as a loop',
+    'Records that were written, dead-lettered, skipped, lost, filtered out or omitted as a loop',
     'sink',
     'result',
   ),

@@ -1,5 +1,5 @@
 // Handles JSON as source text, which preserves large numbers, member order and duplicate names.
-import { countJsonValues } from './json-limits.ts';
+import { countJsonValues } from '../../../storage/base/json-count.ts';
 
 /** Puts JSON text on one line. Returns undefined if it is invalid or too complex to validate. */
 export function jsonLine(text: string): string | undefined {

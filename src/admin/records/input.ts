@@ -3,11 +3,12 @@
 import * as z from 'zod';
 import type { ValueHeader } from '../../../protocols/port/index.ts';
 import type { PlainRecord } from '../../../protocols/writes/plain-record.ts';
+import { JSON_VALUES_MAX } from '../../../storage/base/json-count.ts';
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { decodeBody } from '../http/body-text.ts';
 import { textToBytes } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
-import { JSON_VALUE_BYTES, JSON_VALUES_MAX, requireJsonWithinLimits } from '../http/json-limits.ts';
+import { JSON_VALUE_BYTES, requireJsonWithinLimits } from '../http/json-limits.ts';
 import { memberTexts, withoutLineBreaks } from '../http/json-text.ts';
 import { type ByteEncoding, byteEncoding } from './json.ts';
 import { mqttPropertiesSchema, withPropertyHeaders } from './mqtt-properties.ts';

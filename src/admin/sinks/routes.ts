@@ -1,5 +1,6 @@
 // Routes that list, test, pause, reset, release and delete sinks.
 import * as z from 'zod';
+import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type { SinkPosition } from '../../../protocols/port/index.ts';
 import { cursorResetBody, cursorResetResult, resetCursors, selectTopics } from '../groups/cursor-reset.ts';
 import { RESET_BODY_BYTES_MAX } from '../groups/reset-target.ts';
@@ -47,6 +48,7 @@ const sinkSchema = z
     looped: count.meta({
       description: 'Records that a Kafka sink omitted because they came from its target.',
     }),
+    filtered: count.optional().meta({ description: 'Records that did not match `where`.' }),
     held: count.meta({
       description: 'Rejected records that wait for the target to accept another.',
     }),
@@ -87,6 +89,7 @@ const sinkSchema = z
         skipped: 0,
         lost: 0,
         looped: 0,
+        filtered: 0,
         held: 0,
         givenUp: 0,
         undismissed: { lost: 0, deadLetters: 0 },
@@ -204,8 +207,10 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     },
     handler: ({ principal, query }) => {
       requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
-      const items = (target.sinks?.list() ?? []).map(({ lastRejection, ...sink }) => ({
+      const isUpgraded = allowsFeature(hub.cluster, 'sink-files');
+      const items = (target.sinks?.list() ?? []).map(({ lastRejection, filtered, ...sink }) => ({
         ...sink,
+        ...(isUpgraded && { filtered }),
         // The target's reason can quote the record.
         lastRejection:
           lastRejection && hub.access.allows(principal, 'read', 'topic', lastRejection.topic)

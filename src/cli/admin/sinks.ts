@@ -198,6 +198,7 @@ function* notesOf(sink: SinkItem): Generator<string> {
     yield `Last error, at ${new Date(lastError.atMs).toISOString()}: ${lastError.message}`;
   if (sink.held > 0) yield `Rejected records that are held: ${sink.held}.`;
   if (sink.givenUp) yield `Skipped records that can be sent again: ${sink.givenUp}.`;
+  if (sink.filtered) yield `Records that did not match where: ${sink.filtered}.`;
   if (sink.looped > 0) yield `Records omitted as a loop: ${sink.looped}.`;
   if (rejection !== null)
     yield `Last rejected record, ${rejection.topic}/${rejection.partition} offset ${rejection.offset}: ${rejection.reason}`;

@@ -38,9 +38,10 @@ const COLUMNS: Column<SinkItem>[] = [
   {
     title: 'Written',
     class: 'number optional',
-    cell: ({ written, countsSinceMs }) => (
+    cell: ({ written, filtered = 0, countsSinceMs }) => (
       <>
         {formatCount(written)}
+        {filtered > 0 && <div class="muted">{formatCount(filtered)} filtered out</div>}
         {countsSinceMs !== undefined && (
           <div class="muted" title={formatTime(countsSinceMs)}>
             from {formatAge(countsSinceMs)}

@@ -10,6 +10,7 @@ import {
   type PartitionWriter,
   RecordRejected,
   type SinkBatch,
+  type SinkRecord,
   TargetOutage,
   TargetTimeout,
   TooLarge,
@@ -60,6 +61,8 @@ export class BatchSender {
   #hasTimedOut = false;
   /** Where the search for a record that the target accepts continues. */
   #searchOffset = 0;
+  /** Whether the target has rejected a suspect, as opposed to the sink's own decoding. */
+  #hasTargetRejected = false;
 
   constructor(context: SenderContext) {
     this.#context = context;
@@ -76,6 +79,7 @@ export class BatchSender {
   reset(): void {
     this.suspects.clear();
     this.#searchOffset = 0;
+    this.#hasTargetRejected = false;
   }
 
   next(pending: PendingRecords, offset: number): Promise<PendingBatch> {
@@ -158,12 +162,17 @@ export class BatchSender {
       return RETRY;
     }
     if (isProven) return { kind: 'rejected', error };
-    suspects.add(offset);
+    this.#suspect(records[0]!);
     this.#searchOffset = Math.max(this.#searchOffset, offset + 1);
     const result = await this.#search(writer);
     // The record is sent again even so, because the target may have been repaired since it rejected it.
     if (result === 'accepted' || (result === 'ended' && suspects.proveByBatch())) return RETRY;
     throw new RecordsHeld(offset, error);
+  }
+
+  #suspect({ offset, fault }: SinkRecord): void {
+    this.suspects.add(offset);
+    this.#hasTargetRejected ||= fault === undefined;
   }
 
   /** Sends later records one at a time, without moving the cursor, until the target accepts one. */
@@ -177,6 +186,11 @@ export class BatchSender {
       if (pending === undefined) return 'ended';
       const batch = await pending.peek(1, 0);
       const [record] = batch.records;
+      // Matches can be rare, and a record that `where` has excluded shows as well that the sink can decode records.
+      if (pending.consume(record?.offset ?? batch.nextOffset) > 0 && !this.#hasTargetRejected) {
+        this.suspects.release();
+        return 'accepted';
+      }
       if (record === undefined) pending = undefined;
       else {
         try {
@@ -186,9 +200,9 @@ export class BatchSender {
           }
         } catch (error) {
           if (!(error instanceof RecordRejected)) throw error;
-          this.suspects.add(record.offset);
+          this.#suspect(record);
         }
-        pending.consume(1);
+        pending.consume(record.offset + 1);
       }
       this.#searchOffset = batch.nextOffset;
       // Cached reads and records that fail before they are sent involve no I/O.

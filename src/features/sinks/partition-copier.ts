@@ -427,6 +427,7 @@ export class PartitionCopier {
       const batch = await this.#sender.next(pending, this.#offset);
       const { records, nextOffset } = batch;
       if (records.length === 0) {
+        counters.filtered += pending.consume(nextOffset);
         this.#offset = nextOffset;
         this.#context.onMoved(this);
         return;
@@ -434,12 +435,12 @@ export class PartitionCopier {
       const result = await this.#sender.send(writer, batch);
       if (result.kind === 'rejected') {
         await this.#giveUp(writer, records[0]!, result.error);
-        pending.consume(1);
+        counters.filtered += pending.consume(this.#offset);
       } else if (result.kind === 'written') {
         counters.written += records.length - result.looped;
         counters.looped += result.looped;
         this.#moveTo(writer, nextOffset);
-        pending.consume(records.length);
+        counters.filtered += pending.consume(nextOffset);
       }
     }
   }

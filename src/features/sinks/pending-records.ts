@@ -7,13 +7,14 @@ import type { RecordCursor, RecordRange } from '../../../protocols/port/index.ts
 import { markCommittedOnly } from '../../../protocols/records/committed.ts';
 import { DECODED_HEADERS_MAX, OMITTED_HEADERS } from '../../../protocols/records/decoded-headers.ts';
 import { isPrivateAttribute } from '../../../protocols/records/private-attributes.ts';
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import type { SinkBatch, SinkHeader, SinkRecord } from './writer.ts';
 
 export interface Decoding {
   /** Returns undefined if the MQTT filters exclude the cursor's record. */
   select(cursor: RecordCursor): SinkRecord | undefined;
-  /** Rejects if decoding is unavailable. */
-  readonly decode: ((record: SinkRecord) => Promise<SinkRecord>) | undefined;
+  /** Applies `where` and `decode`. Gives undefined if the record does not match. Rejects if decoding is unavailable. */
+  readonly decode: ((record: SinkRecord) => Promise<SinkRecord | undefined>) | undefined;
   readonly toJson: ((cursor: RecordCursor, valueJson: Buffer | undefined) => string) | undefined;
 }
 
@@ -24,6 +25,7 @@ export interface PendingBatch extends SinkBatch {
 const NO_HEADERS: readonly SinkHeader[] = [];
 /** Counted for each record and header, so that empty ones fill a batch too. */
 const OVERHEAD_BYTES = 16;
+const RECORDS_PER_YIELD_CHECK = 64;
 
 export class PendingRecords {
   readonly #cursor: RecordCursor;
@@ -34,6 +36,9 @@ export class PendingRecords {
   #failure: unknown;
   /** Decoded records that have not been consumed. */
   readonly #records: SinkRecord[] = [];
+  /** The offsets of the records that `where` has excluded, until they are consumed. */
+  readonly #filteredOffsets: number[] = [];
+  #readCount = 0;
   #position: 'between-batches' | 'in-batch' | 'ended' = 'between-batches';
 
   /** Copies the range, so the caller can release it. */
@@ -53,9 +58,9 @@ export class PendingRecords {
     let count = 0;
     let byteLength = 0;
     for (; ; count++) {
-      if (count === records.length) {
-        const decoding = this.#readRecord();
-        if (decoding !== undefined) await decoding;
+      while (count === records.length && this.#position !== 'ended') {
+        const reading = this.#readRecord();
+        if (reading !== undefined) await reading;
       }
       if (count === records.length || count === countMax) break;
       const size = sizeOf(records[count]!);
@@ -70,15 +75,22 @@ export class PendingRecords {
     };
   }
 
-  consume(count: number): void {
-    this.#records.splice(0, count);
+  /** Drops the records before the offset. Returns how many of them `where` has excluded. */
+  consume(nextOffset: number): number {
+    const end = this.#records.findIndex(({ offset }) => offset >= nextOffset);
+    this.#records.splice(0, end < 0 ? this.#records.length : end);
+    const filtered = this.#filteredOffsets;
+    const filteredEnd = filtered.findIndex((offset) => offset >= nextOffset);
+    return filtered.splice(0, filteredEnd < 0 ? filtered.length : filteredEnd).length;
   }
 
-  /** Adds the next selected record, if there is one. Returns a promise only if it must be decoded. */
+  /** Reads on to the next selected record. Returns a promise if it must be decoded, or if other work must run first. */
   #readRecord(): Promise<void> | undefined {
     const cursor = this.#cursor;
     const { select, decode } = this.#decoding;
     while (this.#position !== 'ended') {
+      const pause = ++this.#readCount % RECORDS_PER_YIELD_CHECK === 0 ? yieldIfDue('sinks') : undefined;
+      if (pause !== undefined) return pause;
       if (this.#position === 'between-batches') this.#position = cursor.nextBatch() ? 'in-batch' : 'ended';
       else if (!cursor.nextRecord()) this.#position = 'between-batches';
       else if (cursor.offset >= this.#fromOffset) {
@@ -86,7 +98,7 @@ export class PendingRecords {
         if (record === undefined) continue;
         if (decode === undefined) return void this.#add(record);
         return decode(record).then(
-          (decoded) => this.#add(decoded),
+          (decoded) => void (decoded ? this.#add(decoded) : this.#filteredOffsets.push(record.offset)),
           (error: unknown) => {
             this.#position = 'ended';
             this.#endOffset = record.offset;

@@ -5,9 +5,12 @@ import type {
   Hub,
   Partition,
   RecordCursor,
+  RecordPart,
   SinkOptions,
+  UndecodedPart,
   ValueDecoder,
 } from '../../../protocols/port/index.ts';
+import { FieldExpression } from '../schemas/decoding/field-expression.ts';
 import { originsOf } from './origin.ts';
 import { type Decoding, PendingRecords, recordOf } from './pending-records.ts';
 import { RecordRejected, type SinkRecord, type SinkWriter, TargetOutage } from './writer.ts';
@@ -25,11 +28,14 @@ export interface RecordServices {
   ): string;
 }
 
+const PARTS = ['key', 'value'] as const;
+
 export class RecordReader {
   readonly #hub: Hub;
   readonly #options: SinkOptions;
   readonly #services: RecordServices;
   readonly #writer: SinkWriter;
+  readonly #where: FieldExpression | undefined;
   /** Kept between reads, because a decoder remembers Sparkplug births. */
   readonly #decoders = new Map<string, ValueDecoder>();
 
@@ -38,6 +44,7 @@ export class RecordReader {
     this.#options = options;
     this.#services = services;
     this.#writer = writer;
+    this.#where = options.where === undefined ? undefined : new FieldExpression(options.where);
   }
 
   /** Returns undefined if the log has nothing at the offset now. Throws if the partition cannot be read. */
@@ -70,7 +77,7 @@ export class RecordReader {
     const { topic, partition } = source;
     const { jsonValueEncoding: valueEncoding } = this.#writer;
     const topicJson = JSON.stringify(topic);
-    const decoder = this.#options.decodes ? await this.#decoderOf(source) : undefined;
+    const decoder = this.#options.decodes || this.#where ? await this.#decoderOf(source) : undefined;
     return {
       select: (cursor) => this.#select(cursor, source),
       decode: decoder && ((record) => this.#decode(decoder, record, partition)),
@@ -112,27 +119,51 @@ export class RecordReader {
     return decoder;
   }
 
-  async #decode(decoder: ValueDecoder, record: SinkRecord, partition: number): Promise<SinkRecord> {
+  /** Returns undefined if `where` excludes the record. */
+  async #decode(
+    decoder: ValueDecoder,
+    record: SinkRecord,
+    partition: number,
+  ): Promise<SinkRecord | undefined> {
     const encoded = { ...record, mqttTopic: sparkplugTopicOf(record) };
-    const decoded: { key?: Buffer; value?: Buffer } = {};
-    for (const part of this.#writer.usesKeyFields ? (['key', 'value'] as const) : (['value'] as const)) {
-      const result = await decoder.toJson(encoded, partition, part);
-      if (result === undefined) continue;
-      if (result.refused === undefined) decoded[part] = Buffer.from(result.output);
-      else if (result.refused === 'unavailable')
-        throw new TargetOutage(`Records cannot be decoded now: ${result.reason}.`);
-      else {
-        const summary = `the ${part} cannot be decoded`;
-        const fault = new RecordRejected(
-          `The ${part} cannot be decoded: ${result.reason}.`,
-          record.offset,
-          summary,
+    const where = this.#where;
+    for (const part of PARTS) {
+      if (!where?.paths[part].length) continue;
+      const result = await decoder.select(encoded, partition, part, where.paths[part]);
+      if (result?.refused !== undefined) return undecodable(record, part, result);
+      const holds = result
+        ? where.holdsForFields(part, result.output)
+        : where.holdsForBytes(part, record[part]);
+      if (holds === undefined)
+        return withFault(
+          record,
+          `${part} is too large for where`,
+          'it exceeds 1 MiB, 250,000 values or 1,000 levels',
         );
-        return { ...record, fault };
-      }
+      if (!holds) return undefined;
+    }
+    if (!this.#options.decodes) return record;
+    const decoded: { key?: Buffer; value?: Buffer } = {};
+    for (const part of this.#writer.usesKeyFields ? PARTS : (['value'] as const)) {
+      const result = await decoder.toJson(encoded, partition, part);
+      if (result?.refused !== undefined) return undecodable(record, part, result);
+      if (result !== undefined) decoded[part] = Buffer.from(result.output);
     }
     return { ...record, decoded };
   }
+}
+
+/** Throws if the decoder is at fault, and not the record. */
+function undecodable(record: SinkRecord, part: RecordPart, { refused, reason }: UndecodedPart): SinkRecord {
+  if (refused === 'unavailable') throw new TargetOutage(`Records cannot be decoded now: ${reason}.`);
+  return withFault(record, `${part} cannot be decoded`, reason);
+}
+
+function withFault(record: SinkRecord, problem: string, reason: string): SinkRecord {
+  return {
+    ...record,
+    fault: new RecordRejected(`The ${problem}: ${reason}.`, record.offset, `the ${problem}`),
+  };
 }
 
 /** A Kafka producer names the MQTT topic in the key. */

@@ -6,7 +6,15 @@ import { countOffsets } from '../../../protocols/records/lag.ts';
 type Phase = Exclude<SinkView['state'], 'retrying'>;
 
 export class SinkStatus {
-  readonly counters = { written: 0, deadLettered: 0, skipped: 0, lost: 0, looped: 0, failures: 0 };
+  readonly counters = {
+    written: 0,
+    deadLettered: 0,
+    skipped: 0,
+    lost: 0,
+    looped: 0,
+    filtered: 0,
+    failures: 0,
+  };
   /** The rejected records that a redrive has delivered. The view subtracts them, but the metrics must not fall. */
   readonly #redelivered = { deadLettered: 0, skipped: 0 };
   readonly #countsSinceMs: number;

@@ -250,6 +250,7 @@ export class Sinks implements SinkAdmin {
         skipped: counters.skipped,
         lost: counters.lost,
         looped: view.looped,
+        filtered: view.filtered,
       };
       for (const [result, count] of Object.entries(results))
         metrics.add('sink_records_total', count, { sink, result });

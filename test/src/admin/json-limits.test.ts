@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { countJsonValues, JSON_DEPTH_MAX, JSON_VALUES_MAX } from '../../../src/admin/http/json-limits.ts';
 import { jsonLine } from '../../../src/admin/http/json-text.ts';
+import { countJsonValues, JSON_DEPTH_MAX, JSON_VALUES_MAX } from '../../../storage/base/json-count.ts';
 
 const nested = (depth: number): string => '['.repeat(depth) + ']'.repeat(depth);
 

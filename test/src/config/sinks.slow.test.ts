@@ -38,6 +38,11 @@ it.each([
   [sink(HTTP, 'password = "hidden"'), 'a password needs a user name'],
   [sink(HTTP, 'dead_letter_topic = "plant"'), 'the sink copies this topic'],
   [sink(HTTP, 'mqtt = ["a/#/b"]'), 'is not a plain topic filter'],
+  [sink(HTTP, 'where = "a > 1 or b"'), 'is not a comparison'],
+  [
+    sink('postgres://a.invalid/db', 'table = "t"\nwhere = "a"\nupsert = ["key"]'),
+    'cannot be used with upsert',
+  ],
   [sink(HTTP, '', '["a*b"]'), 'cannot be copied'],
   [sink(HTTP, '', '["__sink_cursors"]'), 'the topic is internal'],
 ])('rejects case %# without quoting a secret', (text, message) => {

@@ -376,6 +376,32 @@ it('sends decoded values, rejects undecodable ones, and waits for an unavailable
   expect([headers['content-type'], `${sent}`]).toEqual(['application/json', '{"unit":"K"}']);
 });
 
+it('sends the records that match where, counts the others, and rejects those that it cannot evaluate', async () => {
+  const { body } = await registryAt(node.adminUrl)('POST /subjects/hot-value/versions', avro('Hot', 'unit'));
+  const framed = (payload: string) => Buffer.concat([writeSchemaId({ id: body.id }), Buffer.from(payload)]);
+  const deep = `{"unit":"C","a":${'['.repeat(1001)}${']'.repeat(1001)}}`;
+  await write('hot', '{"unit":"F"}', '{"unit":"C"}', 'online', null, framed('\x02C'), framed('\x02F'));
+  await run('hot', 'where = "unit = C"\nvalue_encoding = "base64"');
+  await until('hot', { written: 2, filtered: 4, lost: 0, lag: 0 });
+  expect(endpoint.records.map(({ offset }) => offset)).toEqual([1, 4]);
+  expect(endpoint.records[1]!.value).toBe(framed('\x02C').toString('base64'));
+
+  await write('hot', framed('\x08'), deep);
+  await until('hot', { held: 2, skipped: 0 });
+  await write('hot', '{"unit":"F"}');
+  await until('hot', { state: 'running', written: 2, filtered: 5, skipped: 2, lag: 0 });
+  expect((await command('sinks given-up hot')).out).toMatch(/cannot be decoded\n.*too large for where/);
+  expect(await get('/metrics')).toContain('sink_records_total{sink="hot",result="filtered"} 5');
+
+  vi.spyOn(SchemaLookup.prototype, 'cached').mockReturnValue(undefined);
+  vi.spyOn(SchemaLookup.prototype, 'find').mockResolvedValue('unavailable');
+  onTestFinished(() => void vi.restoreAllMocks());
+  await write('hot', framed('\x02C'));
+  await until('hot', { lag: 1, held: 0, error: expect.stringContaining('registry is unavailable') });
+  vi.restoreAllMocks();
+  await until('hot', { state: 'running', written: 3, filtered: 5, skipped: 2 });
+});
+
 it('restores the order if the endpoint recovers while later records are tried', async () => {
   endpoint.answer = () => (endpoint.requests.length === 1 ? 400 : 200);
   await write('repaired', 'a', 'b', 'c');

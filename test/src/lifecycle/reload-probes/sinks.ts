@@ -113,6 +113,7 @@ export const SINK_PROBES: Probes = {
   'sink.*.name': restartsWith(['first', 'second'], ({ name }) => name),
   'sink.*.topics': restartsWith([['sink-a'], ['sink-b']], ({ topics }) => topics),
   'sink.*.mqtt': restartsWith([[], ['a/#']], ({ mqttFilters }) => mqttFilters),
+  'sink.*.where': restartsWith([undefined, 'a > 1'], ({ where }) => where),
   'sink.*.from': restartsWith(['earliest', 'latest'], ({ from }) => from),
   'sink.*.dead_letter_topic': restartsWith([undefined, 'rejected'], (sink) => sink.deadLetterTopic),
   'sink.*.decode': restartsWith([false, true], (sink) => sink.decodes),
