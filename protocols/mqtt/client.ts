@@ -33,7 +33,7 @@ import type { Outcomes } from './sessions/outcomes/outcomes.ts';
 import type { SubscriptionLimits } from './sessions/persistence/subscription-limits.ts';
 import type { DeviceClocks } from './sessions/publish/device-clocks.ts';
 import type { PublishCallbacks, PublishFlow, UnstoredBytes } from './sessions/publish/publish-flow.ts';
-import type { ClientRoutes, PublishRejection, Route, Routes } from './sessions/publish/routes.ts';
+import type { PublishRejection, Route, Routes } from './sessions/publish/routes.ts';
 import type { StoredWill } from './sessions/state-records/session-records.ts';
 import type { SubscriptionTree } from './sessions/subscriptions/subscription-tree.ts';
 import type { Arrival, Arrivals } from './wire/limits/arrivals.ts';
@@ -143,20 +143,14 @@ export interface AcceptedConnection {
 }
 
 export interface ConnectedClient extends Client {
+  /** Unique in the process. */
+  readonly id: number;
   readonly announced: AnnouncedLimits;
   readonly session: Session;
   readonly publishes: PublishFlow;
   readonly sessionExpiryRequested: boolean;
   /** The client is an MQTT 3 bridge of another broker. */
   readonly isBridge: boolean;
-  /** Encoded record attributes (`mqtt.topic` etc.), cached by route, then by QoS and retain flag. */
-  readonly attributes: LazyMap<Route, (Uint8Array | undefined)[]>;
-  /** The entry that was used last. It enters `attributes` only when another follows, because most devices keep to one topic. */
-  lastRoute: Route | undefined;
-  lastAttributes: (Uint8Array | undefined)[] | undefined;
-  /** Publishes that did not use `lastRoute`, since the client last paused for a second. */
-  routeMisses: number;
-  readonly clientRoutes: ClientRoutes;
   /** Topic aliases set by the client. */
   readonly aliases: LazyMap<number, Route>;
   /** Estimated memory of `aliases`. */

@@ -43,7 +43,7 @@ import type { ConnectRejection } from './server/transports/rejection.ts';
 import { outlastsConnection } from './sessions/live/command-listener.ts';
 import type { Session } from './sessions/live/session.ts';
 import type { PublishFlow } from './sessions/publish/publish-flow.ts';
-import type { ClientRoutes, PublishRejection, Route } from './sessions/publish/routes.ts';
+import type { PublishRejection, Route } from './sessions/publish/routes.ts';
 import type { InboundPublish } from './sessions/publish/waiting-publishes.ts';
 import type { StoredWill } from './sessions/state-records/session-records.ts';
 import { ConnectionBuffers } from './wire/limits/connection-buffers.ts';
@@ -107,11 +107,6 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   readonly output: Output;
   readonly buffers: ConnectionBuffers;
   readonly authentication: Authentication;
-  readonly attributes = new LazyMap<Route, (Uint8Array | undefined)[]>();
-  lastRoute: Route | undefined;
-  routeMisses = 0;
-  lastAttributes: (Uint8Array | undefined)[] | undefined;
-  readonly clientRoutes: ClientRoutes = new LazyMap();
   readonly aliases = new LazyMap<number, Route>();
   announced = NOTHING_ANNOUNCED;
   connectNumber = 0;
@@ -426,7 +421,6 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     const nowMs = this.context.hub.clock.now();
     this.pauseMs = nowMs - this.receivedAtMs;
     this.receivedAtMs = nowMs;
-    if (this.pauseMs > 1000) this.routeMisses = 0;
     this.context.counters.bytesReceived += chunk.length;
     this.#input.receive(chunk);
     this.#finalInput?.noteReceived(chunk.length);

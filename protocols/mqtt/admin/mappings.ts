@@ -14,9 +14,8 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
     rule === undefined ? -1 : mappings.rules.indexOf(rule);
 
   function resolveTopic(topic: string, clientId: string, user = ''): TopicMapping | string {
-    const bytes = Buffer.from(topic);
     try {
-      const topicRoute = routes.find(bytes, 0, bytes.length).target;
+      const topicRoute = routes.resolve(topic).target;
       const route = topicRoute.forClient({ clientId, principal: { name: user } });
       const { rule } = mappings.map(route.mqttTopic);
       const storageTopic = route.storageTopic();

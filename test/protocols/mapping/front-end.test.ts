@@ -1,6 +1,7 @@
 // Mapping rules applied by a running front end, in both directions.
 import { describe, expect, it } from 'vitest';
 import type { RecordCursor } from '../../../protocols/port/index.ts';
+import { isPrivateAttribute } from '../../../protocols/records/private-attributes.ts';
 import type { FakeHub, FakePartition } from '../../helpers/fake-mqtt-hub.ts';
 import { publishPacket } from '../../helpers/mqtt-operations.ts';
 import { serve } from '../mqtt/front-end-fixture.ts';
@@ -57,6 +58,40 @@ describe('a publish', () => {
     }
     expect(keysOf(hub, 'logs')).toEqual(['one', 'other', 'one']);
   });
+
+  it.each(['log/a', 'plain/a'])(
+    'to %s has its own client ID, QoS and retain flag in a burst',
+    async (topic) => {
+      const { client, hub } = await serve({ mappings: [BY_CLIENT] });
+      const clients = {
+        one: await client(4, { clientId: 'one' }),
+        other: await client(4, { clientId: 'other' }),
+      };
+      const flags = [{ qos: 1 }, { qos: 1 }, { qos: 0 }, { qos: 1, retain: true }, { qos: 1 }] as const;
+      const expected: string[] = [];
+      for (const clientId of ['one', 'other', 'one'] as const) {
+        for (const [index, each] of flags.entries()) {
+          clients[clientId].send(publishPacket(topic, { ...each, messageId: index + 1 }));
+          expected.push(`${topic} ${clientId} ${each.qos}${'retain' in each ? ' 1' : ''}`);
+        }
+        for (const { qos } of flags) if (qos > 0) await clients[clientId].expect('puback');
+      }
+      const cursor: RecordCursor = hub.cursor();
+      const partition = hub.topics.partition(topic === 'log/a' ? 'logs' : 'plain', 0) as FakePartition;
+      cursor.reset(partition.rangeFrom(0, 1 << 30));
+      const stored: string[] = [];
+      while (cursor.nextBatch()) {
+        while (cursor.nextRecord()) {
+          const values: string[] = [];
+          while (cursor.nextAttribute())
+            if (!isPrivateAttribute(cursor))
+              values.push(cursor.bytes.toString('utf8', cursor.itemStart, cursor.itemEnd));
+          stored.push(values.join(' '));
+        }
+      }
+      expect(stored).toEqual(expected);
+    },
+  );
 
   it('matching a direction = "out" rule is rejected, even at QoS 0', async () => {
     const { client, hub, frontEnd } = await serve({ mappings: [{ ...STATE, direction: 'out' }] });

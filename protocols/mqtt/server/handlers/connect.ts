@@ -328,8 +328,7 @@ function withoutForbiddenWill(connect: ConnectAttempt): ConnectAttempt {
   const { client, packet, principal } = connect;
   const { hub, routes, options } = client.context;
   if (packet.will === undefined || !hub.access.enforced) return connect;
-  const topic = Buffer.from(packet.will.topic);
-  const route = routes.find(topic, 0, topic.length);
+  const route = routes.resolve(packet.will.topic);
   if (authorizePublish(hub, principal, route) && authorizeFlags(hub, principal, route, packet.will))
     return connect;
   // A bridge sets its state as a will by default, and must be able to connect without access to it.

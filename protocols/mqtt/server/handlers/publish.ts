@@ -6,7 +6,6 @@
 
 import { Slabs } from '../../../../storage/base/slabs.ts';
 import { isBridgeStateTopic } from '../../../mapping/bridge-names.ts';
-import { keyEquals } from '../../../mapping/byte-keyed-cache.ts';
 import { OVERFLOW_TOPIC } from '../../../mapping/overflow-topic.ts';
 import type { AppendRejected, DelayedPublish, Partition, Published } from '../../../port/index.ts';
 import { DELAY_TOPIC } from '../../../records/delay-topic.ts';
@@ -21,7 +20,6 @@ import { Publish } from '../../sessions/publish/publish.ts';
 import type { PublishRejection, Route } from '../../sessions/publish/routes.ts';
 import { chosenTimestamp, statedTimestamp } from '../../sessions/publish/timestamp.ts';
 import type { InboundPublish } from '../../sessions/publish/waiting-publishes.ts';
-import { CACHED_TOPIC_BYTES_MAX, cacheEntriesPerClient } from '../../wire/limits/client-caches.ts';
 import { PACKET_TYPE } from '../../wire/packets/framing.ts';
 import { notePublishedRequest } from '../../wire/records/receipt-request.ts';
 import { encodeAttributes, patchPacketId } from '../../wire/records/record-mapping.ts';
@@ -31,14 +29,10 @@ import { storeDelayed } from '../system/delayed-publish.ts';
 import { checkMessage, checkTopic, createTopic } from '../system/publish-checks.ts';
 import { checkSchema, refuseBySchema } from '../system/schema-check.ts';
 
-/** The attributes include the client ID, so those of a longer one are not cached. */
-const CACHED_CLIENT_ID_BYTES_MAX = 256;
-/** A connection caches further routes after this many misses without a pause. A device has fewer sensors. */
-const ROUTE_MISSES_MIN = 64;
-/** Approximate memory of a route, apart from up to three copies of its topic. */
-const ROUTE_BYTES = 512;
-/** The slot of a route's cached attributes that holds the schema ID which they include. */
-const SCHEMA_SLOT = 6;
+/** Longer attributes are not kept with their route. They include the topic and the client ID. */
+const KEPT_ATTRIBUTE_BYTES_MAX = 640;
+/** Approximate memory of a route with its attributes, apart from the copies of its topic. */
+const ROUTE_BYTES = 768;
 
 const BEHIND_WAITING: PublishRejection = {
   reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR,
@@ -309,14 +303,8 @@ function toHookPublish(publish: Publish, route: Route): HookPublish {
   return { topic: route.mqttTopic, qos: publish.qos, retain: publish.retain };
 }
 
-function resolveRoute(client: ConnectedClient, publish: Publish): Route {
-  const { bytes, topicStart, topicEnd } = publish;
-  const { lastRoute } = client;
-  if (lastRoute !== undefined && keyEquals(lastRoute.key, bytes, topicStart, topicEnd)) return lastRoute;
-  const { context, session, clientRoutes } = client;
-  const route = context.routes.find(bytes, topicStart, topicEnd);
-  if (!route.usesClientId) return route;
-  return route.forClient(session, clientRoutes, cacheEntriesPerClient(context.options, context.clients.size));
+function resolveRoute({ id, context, session }: ConnectedClient, publish: Publish): Route {
+  return context.routes.find(publish.bytes, publish.topicStart, publish.topicEnd, id).forClient(session);
 }
 
 /** Sets or resolves a topic alias (section 3.3.2.3.4). */
@@ -455,40 +443,25 @@ function publishAttributes(
   return encodeAttributes(fields, messageProperties);
 }
 
-/** Attributes of a publish without properties. They are cached, since only the packet ID varies. */
+/** Attributes of a publish without properties. The route keeps them, since only the packet ID varies in a burst. */
 function cachedAttributes(client: ConnectedClient, publish: Publish, route: Route): Uint8Array {
-  const { schemaId } = publish;
+  const { qos, retain, schemaId } = publish;
   const { durable } = client.session;
-  const hasOtherNumber = publish.qos === 2 && durable?.received.nextNumber !== durable?.sessionNumber;
-  const isLong =
-    route.key.length > CACHED_TOPIC_BYTES_MAX ||
-    client.session.clientIdBytes.length > CACHED_CLIENT_ID_BYTES_MAX;
-  if (hasOtherNumber || isLong || (route !== client.lastRoute && !shouldSwitchRoute(client)))
+  if (qos === 2 && durable?.received.nextNumber !== durable?.sessionNumber)
     return publishAttributes(client, publish, route);
-  // Slots 0 to 2 are the QoS levels without RETAIN, and 3 to 5 those with it.
-  const variant = publish.qos + (publish.retain ? 3 : 0);
-  if (route !== client.lastRoute) switchRoute(client, route);
-  const variants = client.lastAttributes!; // set with `lastRoute`
-  if (variants[SCHEMA_SLOT] !== schemaId) variants.fill(undefined)[SCHEMA_SLOT] = schemaId;
-  const cached = variants[variant] ?? attributeSlabs.copy(publishAttributes(client, publish, route));
-  variants[variant] = cached;
-  if (publish.qos === 2) patchPacketId(cached, publish.packetId);
-  return cached;
-}
-
-/** The entries of a device that slowly cycles through its sensors would be replaced before their next use. */
-function shouldSwitchRoute(client: ConnectedClient): boolean {
-  if (client.routeMisses === ROUTE_MISSES_MIN) return true;
-  client.routeMisses++;
-  // A connection's first publish is often its only one to that topic, such as a status.
-  return client.lastRoute === undefined && client.session.published > 0;
-}
-
-function switchRoute(client: ConnectedClient, route: Route): void {
-  const { attributes, context, lastRoute, lastAttributes } = client;
-  client.lastRoute = route;
-  client.lastAttributes = attributes.get(route) ?? new Array(SCHEMA_SLOT + 1).fill(undefined);
-  if (lastRoute === undefined || !lastRoute.isKept || attributes.has(lastRoute)) return;
-  if (attributes.size >= cacheEntriesPerClient(context.options, context.clients.size)) attributes.clear();
-  attributes.set(lastRoute, lastAttributes!); // set with `lastRoute`
+  const kept = route.attributes;
+  if (
+    kept?.connectionId === client.id &&
+    kept.qos === qos &&
+    kept.retain === retain &&
+    kept.schemaId === schemaId
+  ) {
+    if (qos === 2) patchPacketId(kept.bytes, publish.packetId);
+    return kept.bytes;
+  }
+  const encoded = publishAttributes(client, publish, route);
+  if (encoded.length > KEPT_ATTRIBUTE_BYTES_MAX) return encoded;
+  const bytes = route.isKept ? attributeSlabs.copy(encoded) : encoded;
+  route.attributes = { connectionId: client.id, qos, retain, schemaId, bytes };
+  return bytes;
 }

@@ -22,8 +22,7 @@ export function checkWill(
 ): Promise<void> | undefined {
   // A Mosquitto bridge sets this will by default, and its payload is not the user's choice.
   if (isBridgeStateTopic(will.topic)) return undefined;
-  const name = Buffer.from(will.topic);
-  const route = routes.find(name, 0, name.length).target;
+  const route = routes.resolve(will.topic).target;
   const owner = ownerOf(hub.access, author.principal);
   const isMissing = route.partition(owner) === undefined;
   const isValidated = isMissing

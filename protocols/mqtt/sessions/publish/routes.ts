@@ -1,4 +1,4 @@
-// Resolves topic name bytes to a partition. A bounded cache, shared by all connections, avoids decoding the name again.
+// Resolves topic name bytes to a partition. A bounded cache, shared by all connections, serves publishers that send in bulk.
 
 import type { LazyMap } from '../../../../storage/base/lazy-map.ts';
 import { Slabs } from '../../../../storage/base/slabs.ts';
@@ -19,16 +19,12 @@ import { closedTopic, topicRules, type WriteRules } from '../../../writes/topic-
 import { MqttError, malformed } from '../../errors.ts';
 import type { MqttOptions } from '../../options.ts';
 import { REASON } from '../../reason-codes.ts';
-import { CACHED_TOPIC_BYTES_MAX as CLIENT_TOPIC_BYTES_MAX } from '../../wire/limits/client-caches.ts';
 
 const CACHE_SLOTS = 16_384;
 const CACHED_TOPIC_BYTES_MAX = 512;
 
 const cachedSlabs = new Slabs();
 const uncachedSlabs = new Slabs();
-
-/** Per-client variants of routes whose record key includes the client ID. */
-export type ClientRoutes = LazyMap<Route, Route>;
 
 export interface PublishRejection {
   readonly reasonCode: number;
@@ -52,6 +48,14 @@ interface Publisher {
   readonly principal: Pick<Principal, 'name'>;
 }
 
+export interface RouteAttributes {
+  readonly connectionId: number;
+  readonly qos: number;
+  readonly retain: boolean;
+  readonly schemaId: Buffer | undefined;
+  readonly bytes: Uint8Array;
+}
+
 export class Route {
   /** The MQTT topic name. */
   readonly key: Buffer;
@@ -65,8 +69,6 @@ export class Route {
   readonly rejectionCode: number;
   /** Valid after {@link partition}, because the overflow topic is always keyed by the MQTT topic. */
   recordKey: Buffer;
-  /** The record key depends on the publisher, so callers must use {@link forClient}. */
-  readonly usesClientId: boolean;
   /** The mapping rule has `retain = "ignore"`. */
   readonly ignoresRetain: boolean;
   /** Set for a `$delayed/` topic, which itself takes no publishes. `invalid` if the seconds or the target are missing. */
@@ -75,12 +77,16 @@ export class Route {
   validatedTopic: TopicView | undefined = undefined;
   /** The rules of the Kafka topic. Valid after {@link partition}. */
   rules: WriteRules | undefined = undefined;
-  /** The next publish to the topic gets this same object, so it can be the key of a connection's cache. */
+  /** The route is cached or has an alias, so its buffers must not share memory with short-lived ones. */
   isKept: boolean;
+  /** The record attributes of the latest publish, for its publisher's next one. */
+  attributes: RouteAttributes | undefined = undefined;
   readonly #hub: Hub;
   readonly #mappedKey: Buffer;
-  /** Kept only if {@link usesClientId}. */
+  /** Kept only if the record key depends on the publisher, so that callers must use {@link forClient}. */
   readonly #mapping: MappedTopic | undefined;
+  /** The latest result of {@link forClient}. */
+  #variant: { readonly clientId: string; readonly user: string; readonly route: Route } | undefined;
   #topic: TopicView | undefined;
   #partition: Partition | undefined;
 
@@ -99,8 +105,7 @@ export class Route {
     this.mqttTopic = mqttTopic;
     this.kafkaTopic = mapping.kafkaTopic;
     this.rejectionCode = rejection;
-    this.usesClientId = publisher === undefined && mapping.rule?.keyUsesClientId === true;
-    this.#mapping = this.usesClientId ? mapping : undefined;
+    this.#mapping = publisher === undefined && mapping.rule?.keyUsesClientId ? mapping : undefined;
     this.ignoresRetain = mapping.rule?.rule.retain === 'ignore';
     const recordKey = mapping.keyOf(publisher?.clientId ?? '', publisher?.principal.name);
     this.#mappedKey =
@@ -116,23 +121,15 @@ export class Route {
   }
 
   /** Returns this route with the record key for one client. */
-  forClient(publisher: Publisher, cache?: ClientRoutes, cachedMax = 1): Route {
+  forClient(publisher: Publisher): Route {
     if (this.#mapping === undefined) return this;
-    const cached = cache?.get(this);
-    if (cached !== undefined) return cached;
-    const isKept = cache !== undefined && this.isKept && this.key.length <= CLIENT_TOPIC_BYTES_MAX;
-    const route = new Route(
-      this.#hub,
-      this.key,
-      this.mqttTopic,
-      isKept,
-      this.#mapping,
-      this.rejectionCode,
-      publisher,
-    );
-    if (!isKept) return route;
-    if (cache.size >= cachedMax) cache.clear();
-    cache.set(this, route);
+    const { clientId, principal } = publisher;
+    if (this.#variant?.clientId === clientId && this.#variant.user === principal.name)
+      return this.#variant.route;
+    const { key, mqttTopic, isKept, rejectionCode } = this;
+    const route = new Route(this.#hub, key, mqttTopic, isKept, this.#mapping, rejectionCode, publisher);
+    // A client ID can have 64 KiB.
+    if (clientId.length <= CACHED_TOPIC_BYTES_MAX) this.#variant = { clientId, user: principal.name, route };
     return route;
   }
 
@@ -176,6 +173,7 @@ export class Route {
 
   /** Drops references to a deleted topic. */
   invalidate(topicId: string): void {
+    this.#variant = undefined;
     if (this.#topic?.topicId !== topicId) return;
     this.#topic = undefined;
     this.rules = undefined;
@@ -193,6 +191,7 @@ export class Routes {
   readonly #cache = new ByteKeyedCache<Route>(CACHE_SLOTS, CACHED_TOPIC_BYTES_MAX);
   /** The most recent route. Consecutive publishes usually have the same topic. */
   #lastRoute: Route | undefined;
+  #lastCaller = 0;
   readonly #reportedRenamings = new WeakSet<CompiledRule>();
   readonly #reportedOverflowCauses = new Set<string>();
 
@@ -212,14 +211,25 @@ export class Routes {
     this.#lastRoute = undefined;
   }
 
-  /** @throws MqttError if the bytes are not a valid topic name. */
-  find(bytes: Buffer, start: number, end: number): Route {
+  /**
+   * Only consecutive calls of one caller use the cache. For a device's lone message, a lookup saves less than it costs.
+   * @param caller a connection's ID, or 0 for the hub
+   * @throws MqttError if the bytes are not a valid topic name.
+   */
+  find(bytes: Buffer, start: number, end: number, caller = 0): Route {
+    const isBurst = caller === this.#lastCaller;
+    this.#lastCaller = caller;
     if (this.#lastRoute !== undefined && keyEquals(this.#lastRoute.key, bytes, start, end))
       return this.#lastRoute;
-    const route = this.#cache.get(bytes, start, end, 0) ?? this.#add(bytes, start, end);
-    // Otherwise, a topic that repeats at once would never miss again, and would stay out of the cache.
-    if (route.isKept || end - start > CACHED_TOPIC_BYTES_MAX) this.#lastRoute = route;
-    return route;
+    this.#lastRoute = isBurst
+      ? (this.#cache.get(bytes, start, end, 0) ?? this.#add(bytes, start, end))
+      : this.#create(uncachedSlabs.copyRange(bytes, start, end), false);
+    return this.#lastRoute;
+  }
+
+  /** Like {@link find}, for a name that is not expected again soon. */
+  resolve(topic: string): Route {
+    return this.#create(Buffer.from(topic), false);
   }
 
   /** The route that replaces this one, if the message's own timestamp requires that; see `Erasures.withholds`. */
@@ -319,24 +329,17 @@ function overflowing(topic: string): MappedTopic {
   return { rule: undefined, kafkaTopic: OVERFLOW_TOPIC, keyOf: () => topic };
 }
 
-/** A connection's route caches. */
-interface CachedRoutes {
+interface Aliasing {
   readonly session: Publisher | undefined;
-  readonly attributes: LazyMap<Route, unknown>;
-  lastRoute: Route | undefined;
-  readonly clientRoutes: ClientRoutes;
   readonly aliases: LazyMap<number, Route>;
 }
 
-/** Refreshes a connection's routes after the mapping rules change. Topic aliases keep their MQTT topics. */
-export function reroute(connection: CachedRoutes, routes: Routes): void {
-  const { session, attributes, clientRoutes, aliases } = connection;
-  connection.lastRoute = undefined;
-  attributes.clear();
-  clientRoutes.clear();
+/** Refreshes a connection's topic aliases after the mapping rules change. They keep their MQTT topics. */
+export function reroute({ session, aliases }: Aliasing, routes: Routes): void {
   if (session === undefined) return;
   for (const [alias, { key }] of aliases) {
-    const route = routes.find(key, 0, key.length);
-    aliases.set(alias, route.forClient(session, clientRoutes));
+    const route = routes.find(key, 0, key.length).forClient(session);
+    route.isKept = true;
+    aliases.set(alias, route);
   }
 }

@@ -32,7 +32,7 @@ export interface MemoryLimits {
   /** Limits on what all connections hold of their input, and of their unread output. */
   readonly inputBytesTotalMax: number;
   readonly outputBytesTotalMax: number;
-  /** Entries in the connections' own caches of topics, which the connected clients divide among them. */
+  /** Sizes the tables of outgoing topic aliases. The connected clients divide it among them. */
   readonly clientCacheEntriesMax: number;
   /** Number of subscriptions in the cache of matches by topic. */
   readonly cachedMatchesMax: number;
