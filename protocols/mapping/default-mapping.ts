@@ -6,6 +6,7 @@ import { isSystemTopic, SLASH } from './topic-filter.ts';
 /** Kafka's topic name limit. */
 export const NAME_BYTES_MAX = 249;
 const DIGEST_DIGITS = 32;
+const VALID_NAME = /^[A-Za-z0-9._-]{1,249}$/;
 
 /**
  * Returns the default Kafka topic: the first non-empty level. If that is not a valid name, each UTF-8 byte outside
@@ -15,7 +16,7 @@ const DIGEST_DIGITS = 32;
 export function kafkaTopicOf(mqttTopic: string): string {
   const level = firstLevel(mqttTopic);
   if (level === '') return '_2f';
-  if (/^[A-Za-z0-9._-]{1,249}$/.test(level) && level !== '.' && level !== '..') return level;
+  if (VALID_NAME.test(level) && level !== '.' && level !== '..') return level;
   const isOnlyDots = level === '.' || level === '..';
   let name = '';
   for (const byte of Buffer.from(level)) {
@@ -27,10 +28,15 @@ export function kafkaTopicOf(mqttTopic: string): string {
 }
 
 function firstLevel(mqttTopic: string): string {
-  let start = 0;
-  while (mqttTopic.charCodeAt(start) === SLASH) start++;
+  const start = firstLevelStart(mqttTopic);
   const end = mqttTopic.indexOf('/', start);
   return end < 0 ? mqttTopic.slice(start) : mqttTopic.slice(start, end);
+}
+
+function firstLevelStart(mqttTopic: string): number {
+  let start = 0;
+  while (mqttTopic.charCodeAt(start) === SLASH) start++;
+  return start;
 }
 
 /** Truncates an overlong name and appends a digest of `original`. */
@@ -43,6 +49,7 @@ export function truncateTopicName(name: string, original: string): string {
 /** System topics, except a bridge's state, and topics starting with `__` (internal state) are closed to publishers. */
 export function isReservedTopic(mqttTopic: string): boolean {
   return (
-    (isSystemTopic(mqttTopic) && !isBridgeStateTopic(mqttTopic)) || firstLevel(mqttTopic).startsWith('__')
+    (isSystemTopic(mqttTopic) && !isBridgeStateTopic(mqttTopic)) ||
+    mqttTopic.startsWith('__', firstLevelStart(mqttTopic))
   );
 }

@@ -245,10 +245,8 @@ function firstMatch(
   rules: readonly CompiledRule[],
   mqttTopic: string,
 ): { readonly rule: CompiledRule; readonly captures: Captures } | undefined {
-  if (rules.length === 0) return undefined;
-  const levels = mqttTopic.split('/');
   for (const rule of rules) {
-    const captures = rule.captures(levels);
+    const captures = rule.captures(mqttTopic);
     if (captures !== undefined) return { rule, captures };
   }
   return undefined;

@@ -81,8 +81,9 @@ export function kafkaTopicPrefixOf(filter: Pattern, rules: readonly CompiledRule
 function sampleMappedTopic(filter: Pattern, rule: CompiledRule, filler: string): string | undefined {
   const levels = filter.levels.map((level) => (level.kind === 'literal' ? level.text : filler));
   if (filter.hasMultiLevelWildcard) levels.push(filler);
-  const captures = rule.captures(levels);
-  return captures && rule.kafkaTopicOf(levels.join('/'), captures);
+  const topic = levels.join('/');
+  const captures = rule.captures(topic);
+  return captures && rule.kafkaTopicOf(topic, captures);
 }
 
 function ruleMayStore(kafkaTopic: string, filter: Pattern, compiled: CompiledRule): boolean {

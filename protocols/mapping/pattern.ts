@@ -57,22 +57,38 @@ export function isDollarPattern({ levels: [first] }: Pattern): boolean {
   return first?.kind === 'literal' && first.text.startsWith('$');
 }
 
-/** Matches the levels of a topic name. Returns the captures, or undefined if it does not match. */
-export function matchPattern(pattern: Pattern, topic: readonly string[]): Captures | undefined {
-  const { levels, hasMultiLevelWildcard } = pattern;
-  if (topic[0]?.startsWith('$') && !isDollarPattern(pattern)) return undefined;
-  if (topic.length < levels.length || (!hasMultiLevelWildcard && topic.length > levels.length))
-    return undefined;
-  for (let depth = 0; depth < levels.length; depth++) {
-    const level = levels[depth]!;
-    if (level.kind === 'literal' && level.text !== topic[depth]) return undefined;
+/** Returns the captures, or undefined if the topic name does not match. A publish can need this, so it splits nothing. */
+export function matchPattern(pattern: Pattern, topic: string): Captures | undefined {
+  if (topic.startsWith('$') && !isDollarPattern(pattern)) return undefined;
+  let start = 0;
+  for (const level of pattern.levels) {
+    if (start > topic.length) return undefined;
+    const end = levelEnd(topic, start);
+    if (
+      level.kind === 'literal' &&
+      (end - start !== level.text.length || !topic.startsWith(level.text, start))
+    )
+      return undefined;
+    start = end + 1;
   }
-  if (pattern.names.size === 0) return NO_CAPTURES;
+  if (start <= topic.length && !pattern.hasMultiLevelWildcard) return undefined;
+  return pattern.names.size === 0 ? NO_CAPTURES : capturesOf(pattern, topic);
+}
+
+function capturesOf({ levels }: Pattern, topic: string): Captures {
   const captures = new Map<string, string>();
-  levels.forEach((level, depth) => {
-    if (level.kind === 'any' && level.name !== undefined) captures.set(level.name, topic[depth]!);
-  });
+  let start = 0;
+  for (const level of levels) {
+    const end = levelEnd(topic, start);
+    if (level.kind === 'any' && level.name !== undefined) captures.set(level.name, topic.slice(start, end));
+    start = end + 1;
+  }
   return captures;
+}
+
+function levelEnd(topic: string, start: number): number {
+  const slash = topic.indexOf('/', start);
+  return slash < 0 ? topic.length : slash;
 }
 
 const NO_CAPTURES: Captures = new Map();

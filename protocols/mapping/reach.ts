@@ -49,7 +49,7 @@ export function namedTopicsOf(filter: string, rules: readonly CompiledRule[]): s
   const pattern = filterPattern(filter);
   for (const rule of rules) {
     if (!intersects(rule.pattern, pattern)) continue;
-    const name = rule.kafkaTopicOf(filter, rule.captures(filter.split('/')) ?? new Map());
+    const name = rule.kafkaTopicOf(filter, rule.captures(filter) ?? new Map());
     if (name !== undefined) names.push(name);
   }
   return names;

@@ -90,8 +90,8 @@ export class CompiledRule {
   }
 
   /** Returns undefined if the rule does not match the topic. */
-  captures(topicLevels: readonly string[]): Captures | undefined {
-    return matchPattern(this.pattern, topicLevels);
+  captures(mqttTopic: string): Captures | undefined {
+    return matchPattern(this.pattern, mqttTopic);
   }
 
   /** Returns undefined if the resulting name is invalid. */
@@ -103,7 +103,7 @@ export class CompiledRule {
 
   /** Returns the name under `escape = "minimal"`, if this rule gives the MQTT topic another one. */
   unescapedName(mqttTopic: string): string | undefined {
-    const captures = this.namesTopic ? this.captures(mqttTopic.split('/')) : undefined;
+    const captures = this.namesTopic ? this.captures(mqttTopic) : undefined;
     if (captures === undefined) return undefined;
     const name = new MinimalNames(this.pattern, this.topicTemplate).nameOf(mqttTopic, captures);
     return name === this.#kafkaName(mqttTopic, captures) ? undefined : name;
@@ -166,7 +166,7 @@ export class CompiledRule {
 
   /** Whether the rule matches the MQTT topic and gives it this Kafka topic. */
   assigns(mqttTopic: string, kafkaTopic: string): boolean {
-    const captures = this.captures(mqttTopic.split('/'));
+    const captures = this.captures(mqttTopic);
     return captures !== undefined && this.kafkaTopicOf(mqttTopic, captures) === kafkaTopic;
   }
 

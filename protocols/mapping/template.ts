@@ -35,9 +35,10 @@ export function templateVariables(template: Template): readonly string[] {
 /** @param value returns a variable's text, given its name and the literal that follows it. */
 export function fillTemplate(template: Template, value: (name: string, next: string) => string): string {
   let filledText = '';
-  template.forEach((part, index) => {
+  for (let index = 0; index < template.length; index++) {
+    const part = template[index]!;
     filledText += part.kind === 'text' ? part.text : value(part.name, textAt(template, index + 1));
-  });
+  }
   return filledText;
 }
 

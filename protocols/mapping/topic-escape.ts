@@ -1,11 +1,12 @@
 // Reversible escaping for Kafka topic names. Each byte outside `[A-Za-z0-9.-]` becomes `_` and two hex digits. An
 // underscore is escaped only if it would look like an escape sequence.
 
-const SAFE_CHARACTER = /^[A-Za-z0-9.-]$/;
+const SAFE_TEXT = /^[A-Za-z0-9.-]*$/;
 const ESCAPE_SEQUENCE = /_[0-9a-f]{2}/y;
 
 /** @param delimiter an additional character to escape. */
 export function escapeTopicPart(text: string, delimiter = ''): string {
+  if (SAFE_TEXT.test(text) && (delimiter === '' || !text.includes(delimiter))) return text;
   let escaped = '';
   const bytes = Buffer.from(text);
   for (let at = 0; at < bytes.length; at++) {
@@ -13,7 +14,7 @@ export function escapeTopicPart(text: string, delimiter = ''): string {
     const isSafe =
       character === '_'
         ? !/^[0-9a-f]{2}/.test(bytes.toString('latin1', at + 1, at + 3))
-        : SAFE_CHARACTER.test(character);
+        : SAFE_TEXT.test(character);
     escaped += isSafe && character !== delimiter ? character : escapeByte(bytes[at]!);
   }
   return escaped;

@@ -39,7 +39,7 @@ export function isTopicFilter(filter: string): boolean {
 
 /** Whether the topic is one of the hub's `$` topics or filter prefixes (section 4.7.2). */
 export function isSystemTopic(topic: string): boolean {
-  return /^\$(SYS|share|replay)(\/|$)/.test(topic);
+  return topic.startsWith('$') && /^\$(SYS|share|replay)(\/|$)/.test(topic);
 }
 
 export function isShared(filter: string): boolean {

@@ -33,8 +33,9 @@ class CompiledBindings {
   match(mqttTopic: string): SchemaBinding | undefined {
     const cached = this.#matches.get(mqttTopic);
     if (cached !== undefined) return cached ?? undefined;
-    const levels = mqttTopic.split('/');
-    const binding = this.entries.find(({ pattern }) => matchPattern(pattern, levels) !== undefined)?.binding;
+    const binding = this.entries.find(
+      ({ pattern }) => matchPattern(pattern, mqttTopic) !== undefined,
+    )?.binding;
     if (this.#matches.size >= CACHED_TOPICS_MAX) this.#matches.clear();
     if (mqttTopic.length <= CACHED_TOPIC_LENGTH_MAX) this.#matches.set(mqttTopic, binding ?? null);
     return binding;

@@ -12,6 +12,7 @@ import type {
 import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
 import { sum } from '../../../storage/base/sum.ts';
 import { DecisionCache } from './decision-cache.ts';
+import { type MqttDecision, MqttDecisions } from './mqtt-decisions.ts';
 import { isAllowed, type Policy } from './policy.ts';
 import { ReadablePrefixes } from './readable-prefixes.ts';
 import { createRecordGuard, RECORD_FLAGS } from './record-guard.ts';
@@ -37,15 +38,6 @@ interface TopicDecisions {
   guard: RecordGuard | undefined;
 }
 
-interface MqttDecisions {
-  readonly kafkaTopic: string | undefined;
-  read: boolean | undefined;
-  write: boolean | undefined;
-  /** Bit sets with one bit for each pair of QoS and retain flag. */
-  decidedFlags: number;
-  allowedFlags: number;
-}
-
 export class RuleAccess implements Access {
   readonly enforced = true;
   readonly denied: Access['denied'];
@@ -54,7 +46,9 @@ export class RuleAccess implements Access {
   readonly #listeners = new LruList<Listener>();
   readonly #clientIdListeners = new Set<(clients: AffectedClients) => void>();
   readonly #topics = new DecisionCache<TopicDecisions>();
-  readonly #mqttTopics = new DecisionCache<MqttDecisions>();
+  readonly #mqttTopics = new DecisionCache<MqttDecision>();
+  readonly #reads = new MqttDecisions(this.#mqttTopics);
+  readonly #writes = new MqttDecisions(this.#mqttTopics);
   readonly #filters = new DecisionCache<{ readonly parts: ReadableParts | undefined }>();
   #prefixes = new ReadablePrefixes();
   #policy: Policy | undefined;
@@ -86,7 +80,8 @@ export class RuleAccess implements Access {
   /** Suffices after a change of assignments, because the policy looks those up for each decision. */
   forgetDecisions(clients?: AffectedClients): void {
     this.#topics.clear();
-    this.#mqttTopics.clear();
+    this.#reads.clear();
+    this.#writes.clear();
     this.#filters.clear();
     this.#prefixes = new ReadablePrefixes();
     this.#version++;
@@ -142,26 +137,20 @@ export class RuleAccess implements Access {
     mqttTopic: string,
     kafkaTopic: string | undefined,
   ): boolean {
-    if (operation === 'read' && this.#prefixes.covers(principal, mqttTopic, kafkaTopic)) return true;
-    const decisions = this.#mqttDecisions(principal, mqttTopic, kafkaTopic);
-    const cached = operation === 'read' ? decisions?.read : decisions?.write;
-    if (cached !== undefined) return cached;
-    const allowed = this.#decideMqtt(principal, operation, mqttTopic, kafkaTopic);
-    if (decisions === undefined) return allowed;
-    // Adding a property under a computed name would leave about 150 bytes in V8's old generation each time.
-    if (operation === 'read') decisions.read = allowed;
-    else decisions.write = allowed;
-    return allowed;
+    if (operation === 'write') {
+      const decision = this.#writes.of(principal, mqttTopic, kafkaTopic);
+      decision.write ??= isAllowed(this.policy.mqtt({ principal, operation }, mqttTopic, kafkaTopic));
+      return decision.write;
+    }
+    if (this.#prefixes.covers(principal, mqttTopic, kafkaTopic)) return true;
+    const decision = this.#reads.of(principal, mqttTopic, kafkaTopic);
+    decision.read ??= this.#decideRead(principal, mqttTopic, kafkaTopic);
+    return decision.read;
   }
 
-  #decideMqtt(
-    principal: Principal,
-    operation: 'read' | 'write',
-    mqttTopic: string,
-    kafkaTopic: string | undefined,
-  ): boolean {
-    if (!isAllowed(this.policy.mqtt({ principal, operation }, mqttTopic, kafkaTopic))) return false;
-    if (operation === 'read' && kafkaTopic !== undefined && this.#prefixes.countMiss(principal))
+  #decideRead(principal: Principal, mqttTopic: string, kafkaTopic: string | undefined): boolean {
+    if (!isAllowed(this.policy.mqtt({ principal, operation: 'read' }, mqttTopic, kafkaTopic))) return false;
+    if (kafkaTopic !== undefined && this.#prefixes.countMiss(principal))
       this.#prefixes.learn(this.policy, principal, mqttTopic, kafkaTopic);
     return true;
   }
@@ -174,16 +163,14 @@ export class RuleAccess implements Access {
     retain: boolean,
   ): boolean {
     if (principal.loginRules === undefined) return true;
-    const decisions = this.#mqttDecisions(principal, mqttTopic, kafkaTopic);
+    const decision = this.#writes.of(principal, mqttTopic, kafkaTopic);
     const bit = 1 << (2 * qos + Number(retain));
-    if (decisions !== undefined && (decisions.decidedFlags & bit) !== 0)
-      return (decisions.allowedFlags & bit) !== 0;
+    if ((decision.decidedFlags & bit) !== 0) return (decision.allowedFlags & bit) !== 0;
     const { policy } = this;
     const query = { principal, operation: 'write', request: { qos, retain } } as const;
     const allowed = !policy.hasConditions(principal) || isAllowed(policy.mqtt(query, mqttTopic, kafkaTopic));
-    if (decisions === undefined) return allowed;
-    decisions.decidedFlags |= bit;
-    if (allowed) decisions.allowedFlags |= bit;
+    decision.decidedFlags |= bit;
+    if (allowed) decision.allowedFlags |= bit;
     return allowed;
   }
 
@@ -232,19 +219,6 @@ export class RuleAccess implements Access {
         this.allowsPublishFlags(principal, mqttTopic, storedIn, RECORD_FLAGS.qos, RECORD_FLAGS.retain),
     });
     return decisions.guard;
-  }
-
-  /** Undefined if the topic is not worth caching. */
-  #mqttDecisions(
-    principal: Principal,
-    mqttTopic: string,
-    kafkaTopic: string | undefined,
-  ): MqttDecisions | undefined {
-    const decisions = this.#mqttTopics.get(principal, mqttTopic);
-    if (decisions !== undefined && decisions.kafkaTopic === kafkaTopic) return decisions;
-    if (!this.#mqttTopics.admits(principal, mqttTopic)) return undefined;
-    const undecided = { kafkaTopic, read: undefined, write: undefined, decidedFlags: 0, allowedFlags: 0 };
-    return this.#mqttTopics.set(principal, mqttTopic, undecided);
   }
 
   #topicDecisions(principal: Principal, name: string): TopicDecisions {

@@ -51,6 +51,8 @@ export class RuleSet {
   readonly #networks = new Map<string, AddressList>();
   readonly #mappings: readonly CompiledRule[];
   readonly #devices: RuleGroups = { allow: {}, deny: {} };
+  /** The rules for `*`. */
+  readonly #shared: RuleGroups | undefined;
   readonly #isDevice: (name: string) => boolean;
   readonly #ownerOf: DeviceOwners['ownerOf'] | undefined;
 
@@ -69,6 +71,7 @@ export class RuleSet {
       const subject = subjectKey(rule.user);
       if (subject !== undefined) addRule(this.#subjects, subject, rule);
     }
+    this.#shared = this.#users.get('*');
   }
 
   /** Finds a rule that matches a resource name. */
@@ -149,7 +152,7 @@ export class RuleSet {
     const { principal } = query;
     const own = this.#users.get(principal.name)?.[effect][kind];
     const devices = this.#devices[effect][kind];
-    const shared = this.#users.get('*')?.[effect][kind];
+    const shared = this.#shared?.[effect][kind];
     const subject = this.#subjects.size > 0 && principal.subject ? subjectKey(principal.subject) : undefined;
     const certified = subject === undefined ? undefined : this.#subjects.get(subject)?.[effect][kind];
     const login =

@@ -199,7 +199,7 @@ describe('patterns', () => {
 
   test.prop([filter, topics])('match as filters do', (text, names) => {
     for (const name of names) {
-      const matches = matchPattern(patternOf(text), name.split('/')) !== undefined;
+      const matches = matchPattern(patternOf(text), name) !== undefined;
       expect([text, name, matches]).toEqual([text, name, naiveMatches(toFilter(text), name)]);
     }
   });

@@ -6,7 +6,7 @@ const DEVICES = Array.from({ length: 1000 }, (_, index) => ({ ...ann, name: `uni
 const GATEWAY_TOPICS = Array.from({ length: 1000 }, (_, index) => `readings/ann/${index}`);
 const OPERATIONS = ['read', 'write'] as const;
 
-/** Returns an Access whose cache a fleet with many sensors has filled. */
+/** Returns an Access that has served a fleet with many sensors. */
 function busyAccess() {
   const rules = OPERATIONS.map((operation) => allow(operation, 'mqtt', 'readings/{user}/#'));
   const access = new RuleAccess({ loadPolicy: () => accessOf(rules).policy, denied() {} });
@@ -18,16 +18,24 @@ function busyAccess() {
   return { rules, access, publishRound };
 }
 
-it('keeps no decision for a sensor that reports once, and keeps those of a gateway and of a repeated topic', () => {
-  const { access, publishRound } = busyAccess();
+it('keeps no decision for a lone message, and keeps those of a burst, a gateway and a fan-out', () => {
+  const { rules, access, publishRound } = busyAccess();
+  rules.push(allow('read', 'mqtt', 'notices'));
+  access.invalidate();
   const decisions = vi.spyOn(access.policy, 'mqtt');
   const decisionsOf = (work: () => unknown) => {
     decisions.mockClear();
     work();
     return decisions.mock.calls.length;
   };
-  for (let round = 0; round < 3; round++) expect(decisionsOf(() => publishRound(6))).toBe(1000);
-  expect(decisionsOf(() => publishRound(6))).toBeLessThan(300);
+  for (let round = 0; round < 5; round++) expect(decisionsOf(() => publishRound(6))).toBe(1000);
+
+  const burst = () => DEVICES.map(() => access.allowsMqtt(ann, 'write', 'readings/ann/0', 'readings'));
+  expect(decisionsOf(burst)).toBe(1);
+
+  const fanOut = () => DEVICES.map((device) => access.allowsMqtt(device, 'read', 'notices', 'notices'));
+  for (let round = 0; round < 3; round++) fanOut();
+  expect(decisionsOf(fanOut)).toBeLessThan(300);
 
   const cycle = () => GATEWAY_TOPICS.map((topic) => access.allowsMqtt(ann, 'write', topic, 'readings'));
   cycle();
@@ -54,4 +62,24 @@ it.each([0, 1, 2, 3, 4])('a decision ends with its rule, after %d uses of a topi
   rules.length = OPERATIONS.length;
   access.invalidate();
   expectEach(1000, 1);
+});
+
+it('the latest decision is not used after a change, for another user or for another Kafka topic', () => {
+  const { rules, access } = busyAccess();
+  rules.push(...OPERATIONS.map((operation) => deny(operation, 'topic', 'closed')));
+  for (const operation of OPERATIONS) {
+    const allows = (principal = ann, kafkaTopic = 'readings') =>
+      access.allowsMqtt(principal, operation, 'readings/ann/0', kafkaTopic);
+    access.invalidate();
+    expect([allows(), allows(DEVICES[0]), allows(), allows(ann, 'closed'), allows()]).toEqual([
+      true,
+      false,
+      true,
+      false,
+      true,
+    ]);
+    rules.push(deny(operation, 'mqtt', 'readings/#'));
+    access.invalidate();
+    expect(allows()).toBe(false);
+  }
 });
