@@ -1,4 +1,4 @@
-const EMPTY: ReadonlyMap<never, never> = new Map<never, never>();
+import { NO_ENTRIES } from './empty.ts';
 
 /**
  * A map that is often empty. It then takes 32 bytes, where a `Map` takes 184. A long-lived `Map` would also allocate a
@@ -9,7 +9,7 @@ export class LazyMap<Key, Value> {
 
   /** The current entries. The result may not reflect later changes. */
   get view(): ReadonlyMap<Key, Value> {
-    return this.#entries ?? EMPTY;
+    return this.#entries ?? NO_ENTRIES;
   }
 
   get size(): number {

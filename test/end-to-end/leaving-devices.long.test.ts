@@ -328,7 +328,7 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
       device.send(...readings);
       device.socket.end();
     }
-    await expect.poll(() => queue.pause.hasLeft, POLL).toBe(true);
+    await expect.poll(() => queue.pause?.hasLeft, POLL).toBe(true);
     await fleet.command(name, 'on', undefined, 2);
     await expect.poll(() => offers.mock.calls.length, POLL).toBeGreaterThan(0);
     await fleet.polylog(`quotas set ${name} --producer-message-rate 1000`);

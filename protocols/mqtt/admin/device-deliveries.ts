@@ -41,7 +41,7 @@ export function nodeDeliveries(
       subscriptions,
       cursors: dispatchers.cursorPositions(session),
       inFlight,
-      held: session.commands?.held.toStored(),
+      held: session.commands?.held?.toStored(),
       owner: session.principal,
     },
   };

@@ -109,7 +109,7 @@ export class QueueSizes {
 
 /** The unfinished messages behind the session's cursors. */
 function passedCount({ inflightCount, commands }: Session): number {
-  return inflightCount + (commands?.held.count ?? 0);
+  return inflightCount + (commands?.held?.count ?? 0);
 }
 
 function toMeasured({ count, isExact, byPartition }: QueueCount, inflight: number): MeasuredQueue {

@@ -320,6 +320,7 @@ export class DurableSession implements SessionPersistence {
       return;
     }
     this.#isWritingBase = false;
+    this.#session.commands?.onStored();
     this.#sendHeldPackets(heldCount);
     this.#wakeWaiters(waiterCount);
     this.#session.onDrain();
@@ -445,7 +446,7 @@ export class DurableSession implements SessionPersistence {
       const { topicId, partition, offset, retain, wantsReceipt, commandSends } = position;
       inFlight.push({ packetId, awaited, topicId, partition, offset, retain, wantsReceipt, commandSends });
     }
-    const waiting = this.#session.commands?.held.toStored() ?? [];
+    const waiting = this.#session.commands?.held?.toStored() ?? [];
     const held = this.#isQueueOnly ? [...unacknowledgedCommands(inFlight), ...waiting] : waiting;
     const notes = this.#session.commands?.notes();
     this.#hasHeldRecord ||= !isEmptyHeldRecord({ held, notes });

@@ -91,7 +91,7 @@ async function catchUp(session: Session, stored: StoredRecords, options: Restore
     if (preparing !== undefined) await preparing;
     let postponed = await resendInFlight(session, stored.delivery.inFlight, resendOptions);
     while (postponed.entries.length > 0 && !session.closed) {
-      session.commands?.held.start();
+      session.commands?.start();
       session.lag?.start(postponed.partitions);
       session.onUnblocked();
       await delay(options.hub.clock, POSTPONED_RETRY_MS);
@@ -102,6 +102,6 @@ async function catchUp(session: Session, stored: StoredRecords, options: Restore
     options.hub.log.error('mqtt-resumption-failed', { clientId: session.clientId, error });
   }
   if (session.closed) return;
-  session.commands?.held.start();
+  session.commands?.start();
   session.lag?.start();
 }

@@ -488,7 +488,7 @@ export class RetainedDelivery implements RetainedSender {
     const { session, clock, topics, routes, counters } = this.#options;
     const { request } = progress;
     const name = stored.topic.toString('utf8');
-    if (progress.sentEarly?.has(name) || session.commands?.sender.retained.isOutdated(name, entry))
+    if (progress.sentEarly?.has(name) || session.commands?.sender.retained?.isOutdated(name, entry))
       return true;
     if (!this.#isDue(progress, name, entry.source, entry.sourceOffset)) return true;
     // If the source topic was deleted, authorize against the topic that the name maps to now.

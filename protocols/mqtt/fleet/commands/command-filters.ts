@@ -1,7 +1,7 @@
 // The filters for which an added device's commands wait.
 
 import { isDeleted } from '../../../access/principals.ts';
-import { deviceTopicsOf } from '../../../mapping/device-topics.ts';
+import { type DeviceTopics, deviceTopicsOf } from '../../../mapping/device-topics.ts';
 import { filterOf, intersection } from '../../../mapping/pattern.ts';
 import { filterPattern } from '../../../mapping/reach.ts';
 import { matchesAny } from '../../../mapping/topic-filter.ts';
@@ -44,9 +44,14 @@ export function baseFilters({ settings }: Hub, name: string): readonly string[] 
   return deviceTopicsOf(settings).commandFilters(name);
 }
 
+const sharedTopics = new WeakMap<DeviceTopics, CommandTopics>();
+
 /** A group's topic has the form of a device's own. The access rules decide which of them the device may read. */
 export function allCommandTopics({ settings }: Hub): CommandTopics {
-  return new CommandTopics(deviceTopicsOf(settings).allCommandFilters);
+  return sharedTopics.getOrInsertComputed(
+    deviceTopicsOf(settings),
+    ({ allCommandFilters }) => new CommandTopics(allCommandFilters),
+  );
 }
 
 /** Whether `mqtt.keep_commands` applies to a session of this user. */

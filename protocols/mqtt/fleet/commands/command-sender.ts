@@ -1,5 +1,6 @@
 // Applies the rules to the commands of a connected device, and sends them. It serves the session's cursors, its held
-// commands and its resends.
+// commands and its resends. Its parts exist only while they have work: a live command needs just `RepeatableCommands`.
+import { NO_ITEMS, sharedIfEmpty } from '../../../../storage/base/empty.ts';
 import type { DecodedRecord } from '../../delivery/backlog/decoded-record.ts';
 import { readableEndsOf } from '../../delivery/backlog/log-reads.ts';
 import { deliveredQos } from '../../delivery/backlog/rule.ts';
@@ -12,8 +13,7 @@ import type { Origin } from '../../sessions/subscriptions/log-source.ts';
 import { packetLength } from '../../wire/packets/publish-writer.ts';
 import type { CommandContext } from './context.ts';
 import { Lifetime } from './lifetime.ts';
-import { LookAhead } from './look-ahead.ts';
-import { OwedTopics } from './owed-topics.ts';
+import { commandPartitions, cursorsOf, LookAhead, stopAtOfflineCommands } from './look-ahead.ts';
 import { RepeatableCommands } from './repeatable-commands.ts';
 import { commandOf, RetainedCommands } from './retained-commands.ts';
 import { claimOf, type Fate, fateOf } from './rules.ts';
@@ -27,10 +27,10 @@ const NO_PACKET = Buffer.alloc(0);
 type Claim = StoredClaim & { readonly lifetime?: Lifetime | undefined };
 
 export class CommandSender {
-  readonly lookAhead: LookAhead;
-  readonly owed: OwedTopics;
-  readonly repeatable: RepeatableCommands;
-  readonly retained: RetainedCommands;
+  /** Set from the first waiting command until all are finished. */
+  lookAhead: LookAhead | undefined;
+  retained: RetainedCommands | undefined;
+  #repeatable: RepeatableCommands | undefined;
   readonly #session: Session;
   readonly #context: CommandContext;
   /** That of the CONNECT, and that of the latest SUBSCRIBE. */
@@ -46,54 +46,81 @@ export class CommandSender {
   #nextWriteAtMs = 0;
   #oversized: QueueNotes['oversized'];
 
-  constructor(context: CommandContext, notes: QueueNotes) {
+  /** @param expires whether the session's commands have a lifetime */
+  constructor(context: CommandContext, notes: QueueNotes | undefined, expires: boolean) {
     this.#session = context.session;
     this.#context = context;
-    this.#lifetime = context.expires ? new Lifetime(context.hub, context.settings) : undefined;
-    this.#claims = notes.claims ?? [];
-    this.#oversized = notes.oversized;
-    this.owed = new OwedTopics(notes, context.session);
-    this.lookAhead = new LookAhead(context, this.owed);
-    this.repeatable = new RepeatableCommands(context.session);
-    this.retained = new RetainedCommands(context);
+    this.#lifetime = expires ? new Lifetime(context.host.hub, context.host.settings) : undefined;
+    this.#claims = sharedIfEmpty(notes?.claims ?? NO_ITEMS);
+    this.#oversized = notes?.oversized;
+    this.lookAhead = notes && new LookAhead(context, notes);
+  }
+
+  #openLookAhead(): LookAhead {
+    this.lookAhead ??= new LookAhead(this.#context);
+    return this.lookAhead;
+  }
+
+  #openRetained(): RetainedCommands {
+    this.retained ??= new RetainedCommands(this.#context);
+    return this.retained;
+  }
+
+  #addRepeatable(topic: string, packetId: number, wasStored = false): void {
+    this.#repeatable ??= new RepeatableCommands(this.#session);
+    this.#repeatable.add(topic, packetId, wasStored);
+  }
+
+  /** See `CommandListener.prepare`. */
+  prepare(): Promise<void> | undefined {
+    stopAtOfflineCommands(this.#context);
+    return this.#session.inFlight.size > 0 ? this.#openLookAhead().prepareResends() : undefined;
+  }
+
+  /** Call after a write of the session. */
+  onStored(): void {
+    if (this.#repeatable?.isIdle) this.#repeatable = undefined;
   }
 
   /** Set after a method has returned `wait`. `Lag.resume` follows. Never rejects. */
   get pending(): Promise<void> | undefined {
-    return this.lookAhead.pending ?? this.retained.pending;
+    return this.lookAhead?.pending ?? this.retained?.pending;
   }
 
   /** @param added the device's new filters, if commands wait */
   onSubscribed(added: readonly string[]): void {
-    this.retained.onSubscribed();
-    const { hub, settings, commands } = this.#context;
-    const lifetime = this.#lifetime && new Lifetime(hub, settings);
+    this.retained?.onSubscribed();
+    const { host, commands } = this.#context;
+    const lifetime = this.#lifetime && new Lifetime(host.hub, host.settings);
     this.#latestLifetime = lifetime;
     const filters = added.filter((filter) => commands.partsOf(filter).length > 0);
-    const ends = filters.length > 0 ? this.#readableEnds() : [];
+    if (filters.length === 0) return;
+    const ends = this.#readableEnds();
     const others = this.#claims.filter(({ filter }) => !filters.includes(filter));
     this.#claims = [...others, ...[...new Set(filters)].map((filter) => ({ filter, ends, lifetime }))];
   }
 
   onUnsubscribed(filter: string): void {
-    this.#claims = this.#claims.filter((claim) => claim.filter !== filter);
-    this.retained.forgetOutdated();
+    this.#claims = sharedIfEmpty(this.#claims.filter((claim) => claim.filter !== filter));
+    this.retained?.forgetOutdated();
   }
 
   /** @param hasPassed whether commands behind the cursors have yet to be sent or acknowledged */
-  toStored(hasPassed: boolean, hasSubscribed: boolean): QueueNotes {
-    if (!hasPassed && this.pending === undefined && this.lookAhead.isPassed) {
-      if (hasSubscribed) this.#claims = [];
-      this.#oversized = undefined;
-      this.owed.clear();
-      this.lookAhead.clear();
-      return {};
+  toStored(hasPassed: boolean, hasSubscribed: boolean): QueueNotes | undefined {
+    const { lookAhead } = this;
+    if ((lookAhead ?? this.retained ?? this.#oversized ?? this.#claims[0]) === undefined) return undefined;
+    const queue = this.#context;
+    if (!hasPassed && this.pending === undefined && (lookAhead?.isPassed ?? cursorsOf(queue).length === 0)) {
+      if (hasSubscribed) this.#claims = NO_ITEMS;
+      if (this.retained?.isIdle) this.retained = undefined;
+      lookAhead?.clear();
+      this.lookAhead = this.#oversized = this.#last = undefined;
+      return undefined;
     }
-    const { queue, session } = this.#context;
-    const isOwn = (filter: string) => session.subscriptions.has(filter) && !queue.isUnclaimed(filter);
+    const isOwn = (filter: string) => this.#session.subscriptions.has(filter) && !queue.isUnclaimed(filter);
     const claims = this.#claims.flatMap(({ filter, ends }) => (isOwn(filter) ? { filter, ends } : []));
     return {
-      ...this.owed.toStored(),
+      ...lookAhead?.owed.toStored(),
       ...(claims.length > 0 && !queue.isTransient && { claims }),
       ...(this.#oversized && { oversized: this.#oversized }),
     };
@@ -126,59 +153,65 @@ export class CommandSender {
     this.#hasWaited = wasOffline || this.#isClaimed || isOlder(record, lifetime);
     if (!this.#hasWaited) return 'send';
     const isSending = isNext && this.#session.hasCapacity;
-    if (!this.lookAhead.isReady(record, isSending)) return 'wait';
+    const { hub, expiredByDefault } = this.#context.host;
+    const lookAhead = this.#openLookAhead();
+    if (!lookAhead.isReady(record, isSending)) return 'wait';
     const qos = delivery ? deliveredQos(this.#session, delivery, message) : 0;
     const isForMqtt = delivery !== undefined && claim === undefined && (qos > 0 || !wasOffline);
-    const command = isForMqtt ? commandOf(this.#context.hub, record) : this.retained.commandOf(record);
+    const command = isForMqtt ? commandOf(hub, record) : this.#openRetained().commandOf(record);
     if (command === 'wait') return command;
-    const isQueued = isForMqtt && qos > 0 && !this.#context.queue.isTransient;
+    const isQueued = isForMqtt && qos > 0 && !this.#context.isTransient;
     const isOverdue = !!lifetime?.hasEnded(stamp, isQueued);
     // Being owed only saves a command, so most need no lookup of their topic.
     if (fateOf(command, { wasOffline, isOwed: false, isOverdue }, undefined) === 'send') return 'send';
-    const state = this.lookAhead.stateOf(message.topicName);
-    const isOwed = this.owed.has(message.topicName) || (!isNext && state?.first !== undefined);
+    const state = lookAhead.stateOf(message.topicName);
+    const isOwed = lookAhead.owed.has(message.topicName) || (!isNext && state?.first !== undefined);
     const fate = fateOf(command, { wasOffline, isOwed, isOverdue }, state);
     if (fate === 'expired' && command.expiry === 'none' && lifetime!.isDefault(stamp, isQueued))
-      this.#context.expiredByDefault.add(this.#session.clientId);
+      expiredByDefault.add(this.#session.clientId);
     return fate;
   }
 
   /** Whether the lifetime keeps a resumed session from sending an unacknowledged command again. */
   expiresInFlight(record: DecodedRecord): boolean {
     if (!this.#context.commands.includes(record.message)) return false;
-    const command = commandOf(this.#context.hub, record);
+    const command = commandOf(this.#context.host.hub, record);
     const isOverdue = !!this.#lifetime?.hasEnded(command.stamp, true);
-    const wait = { wasOffline: false, isOverdue, isOwed: this.owed.has(command.topic) };
-    return fateOf(command, wait, this.lookAhead.stateOf(command.topic)) !== 'send';
+    const wait = { wasOffline: false, isOverdue, isOwed: this.#isOwed(command.topic) };
+    return fateOf(command, wait, this.lookAhead?.stateOf(command.topic)) !== 'send';
   }
 
   /** Call just before a resumed session sends a command again. */
   noteResending(record: DecodedRecord, packetId: number): void {
     if (!this.#context.commands.includes(record.message)) return;
     const topic = record.message.topicName;
-    if (this.#storeBeforeSending(record)) this.owed.add(topic);
-    else this.owed.noteLastSent(topic, packetId);
-    this.repeatable.add(topic, packetId);
+    if (this.#storeBeforeSending(record)) this.#openLookAhead().owed.add(topic);
+    else this.lookAhead?.owed.noteLastSent(topic, packetId);
+    this.#addRepeatable(topic, packetId);
   }
 
   /** Call before the write that stores a command as sent at QoS 0. */
   announce(topic: string, position: StampedPosition, wasOffline: boolean): void {
-    this.repeatable.overtake(topic);
-    if ((wasOffline || this.precedesClaim(position)) && this.lookAhead.hasLater(topic, position))
-      this.owed.announce(topic);
+    this.#repeatable?.overtake(topic);
+    if ((wasOffline || this.precedesClaim(position)) && this.lookAhead?.hasLater(topic, position))
+      this.lookAhead.owed.announce(topic);
   }
 
   /** Whether a crash could make the next connection send a live QoS 0 command again, after an older one. */
   isExposed(topic: string): boolean {
-    return this.owed.has(topic) || this.repeatable.includes(topic);
+    return this.#isOwed(topic) || this.#repeatable?.includes(topic) === true;
+  }
+
+  #isOwed(topic: string): boolean {
+    return this.lookAhead?.owed.has(topic) === true;
   }
 
   /** Whether a live QoS 0 command waits for a write that prevents that. A stream of mixed QoS cannot wait for each. */
   waitsForWrite(topic: string): boolean {
     if (!this.isExposed(topic)) return false;
-    const nowMs = this.#context.hub.clock.monotonic();
+    const nowMs = this.#context.host.hub.clock.monotonic();
     if (nowMs < this.#nextWriteAtMs) return false;
-    this.#nextWriteAtMs = nowMs + WRITE_INTERVAL_MS;
+    this.#nextWriteAtMs = Math.floor(nowMs) + WRITE_INTERVAL_MS;
     return true;
   }
 
@@ -192,7 +225,7 @@ export class CommandSender {
   noteGivenUp(record: DecodedRecord): void {
     if (!this.#isLarge(record)) return;
     this.#oversized = { bytes: payloadBytesOf(record), ends: this.#readableEnds() };
-    this.#context.oversized.add(this.#session.clientId, this.#oversized.bytes);
+    this.#context.host.oversized.add(this.#session.clientId, this.#oversized.bytes);
   }
 
   /** Call right after {@link decide}. Returns false if the client is blocked, or {@link pending} is set. */
@@ -201,8 +234,9 @@ export class CommandSender {
     const { message, nowMs } = record;
     const topic = message.topicName;
     if (this.#hasWaited && !session.hasCapacity) return false;
-    if (this.#isClaimed && !this.retained.admits(record)) return false;
-    const subscription = this.#isClaimed ? this.retained.subscriptionFor(record, delivery.qos) : undefined;
+    const retained = this.#isClaimed ? this.#openRetained() : undefined;
+    if (retained?.admits(record) === false) return false;
+    const subscription = retained?.subscriptionFor(record, delivery.qos);
     const qos = deliveredQos(session, delivery, message);
     const { source, sourceOffset, logSource } = origin;
     const counted = qos === 0 ? origin : { source, sourceOffset, logSource, nowMs, commandSends: sends + 1 };
@@ -215,18 +249,19 @@ export class CommandSender {
     subscription?.noteSent(topic);
     if (qos > 0 && session.inFlight.size === inFlightCount) return true;
     const packetId = qos === 0 ? 0 : session.inFlight.lastPacketId;
-    if (isOverruled) this.owed.add(topic);
-    else if (!this.lookAhead.hasLater(topic, record)) this.owed.noteLastSent(topic, packetId);
-    if (qos === 1) this.repeatable.add(topic, packetId, wasStored);
-    else this.repeatable.overtake(topic);
+    if (isOverruled) this.#openLookAhead().owed.add(topic);
+    else if (this.lookAhead?.hasLater(topic, record) === false)
+      this.lookAhead.owed.noteLastSent(topic, packetId);
+    if (qos === 1) this.#addRepeatable(topic, packetId, wasStored);
+    else this.#repeatable?.overtake(topic);
     return true;
   }
 
   /** Returns whether the command has later ones. Its packet then waits until the topic is stored as owed. */
   #storeBeforeSending(record: DecodedRecord): boolean {
     const topic = record.message.topicName;
-    if (!this.lookAhead.hasLater(topic, record)) return false;
-    if (!this.owed.isListed(topic)) this.#session.durable!.hold(NO_PACKET);
+    if (!this.lookAhead?.hasLater(topic, record)) return false;
+    if (!this.lookAhead.owed.isListed(topic)) this.#session.durable!.hold(NO_PACKET);
     return true;
   }
 
@@ -235,14 +270,14 @@ export class CommandSender {
     const claims = this.#claims;
     if (claims.length === 0) return undefined;
     if (this.#last?.delivery !== delivery || this.#last.claims !== claims) {
-      const claim = claimOf(claims, this.#context.queue.ownSubscriptions(record.message.topicName));
+      const claim = claimOf(claims, this.#context.ownSubscriptions(record.message.topicName));
       this.#last = { delivery, claims, claim };
     }
     return isBefore(record, this.#last.claim?.ends) ? this.#last.claim : undefined;
   }
 
   #readableEnds(): LogPosition[] {
-    return readableEndsOf(this.#context.hub, this.lookAhead.partitions);
+    return readableEndsOf(this.#context.host.hub, commandPartitions(this.#context));
   }
 
   #isLarge(record: DecodedRecord): boolean {

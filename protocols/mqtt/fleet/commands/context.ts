@@ -30,13 +30,15 @@ export interface CommandHost {
   readonly sharedTopics: Semaphore;
 }
 
-export interface CommandContext extends CommandHost {
+/** A connected device's queue, as its parts see it. */
+export interface CommandContext extends CommandListener<Session> {
+  readonly host: CommandHost;
   readonly session: Session;
-  readonly queue: CommandListener<Session> & { ownSubscriptions(topic: string): SessionSubscription[] };
   /** The commands to which any rule applies. */
   readonly commands: CommandScope;
   /** Those that can wait at QoS 0. */
   readonly kept: CommandScope | undefined;
-  /** Whether the session's commands have a lifetime. */
-  readonly expires: boolean;
+  /** Held commands are sent only while it is `open`: after the resends, and until the device leaves. */
+  readonly stage: 'resending' | 'open' | 'stopped';
+  ownSubscriptions(topic: string): SessionSubscription[];
 }

@@ -48,8 +48,6 @@ export class HeldCommands {
   readonly #sender: CommandSender;
   /** In arrival order, once they have been read. */
   #entries: Entry[];
-  #isStarted = false;
-  #isStopped = false;
   #isRunning = false;
   #failureCount = 0;
   /** This session's part of `sharedHeld`. */
@@ -65,6 +63,14 @@ export class HeldCommands {
 
   get count(): number {
     return this.#entries.length;
+  }
+
+  get isIdle(): boolean {
+    return this.#entries.length === 0 && !this.#isRunning;
+  }
+
+  get #isStopped(): boolean {
+    return this.#context.stage === 'stopped';
   }
 
   /** Whether a command from before the connection or a SUBSCRIBE is due, or may be once it has been read. */
@@ -86,18 +92,11 @@ export class HeldCommands {
     );
   }
 
-  /** Call once the session's in-flight messages have been resent. */
-  start(): void {
-    this.#isStarted = true;
+  /** Call when the queue's stage has changed. Nothing is sent once it has stopped, so announced commands are stored as unsent. */
+  onStage(): void {
+    if (this.#isStopped) this.#sender.lookAhead?.owed.takeBackAnnounced();
     this.#recount();
     this.#wake();
-  }
-
-  /** Nothing is sent afterwards, so the announced commands can be stored as unsent. */
-  stop(): void {
-    this.#isStopped = true;
-    this.#sender.owed.takeBackAnnounced();
-    this.#recount();
   }
 
   /** Takes the record at the session's cursor. Returns false if there is no room. */
@@ -109,7 +108,7 @@ export class HeldCommands {
     const command = { ...positionOfOrigin(record), ...unsent };
     this.#entries.push({ command, topic, qos, stamp, wasOffline, isDue, isAnnounced: false });
     this.#recount();
-    this.#sender.lookAhead.noteHeld(record, isDue);
+    this.#sender.lookAhead?.noteHeld(record, isDue);
     this.#session.noteSkipped(record.logSource!);
     if (isDue) this.#wake();
     return true;
@@ -118,12 +117,12 @@ export class HeldCommands {
   #hasRoom(isDue: boolean): boolean {
     const { length } = this.#entries;
     if (isDue) return this.#entries.filter((entry) => entry.isDue).length < BATCH_MAX;
-    return length < OWN_MAX || (length < HELD_MAX && this.#context.sharedHeld.count < SHARED_MAX);
+    return length < OWN_MAX || (length < HELD_MAX && this.#context.host.sharedHeld.count < SHARED_MAX);
   }
 
   #recount(): void {
     const count = this.#isStopped ? 0 : Math.max(0, this.#entries.length - OWN_MAX);
-    this.#context.sharedHeld.count += count - this.#sharedCount;
+    this.#context.host.sharedHeld.count += count - this.#sharedCount;
     this.#sharedCount = count;
   }
 
@@ -152,13 +151,13 @@ export class HeldCommands {
     this.#entries = this.#entries.filter((entry) => !gone.has(entry));
     this.#recount();
     const commands = dropped.map(({ command }) => command);
-    this.#session.durable!.writeAfter(this.#context.ended.dropHeld(this.#session, commands));
+    this.#session.durable!.writeAfter(this.#context.host.ended.dropHeld(this.#session, commands));
     this.#session.durable!.recordHeld();
     return dropped.map(({ topic }) => topic!);
   }
 
   #deliveryOf(topic: string): Delivery<Session> | undefined {
-    return mergeSubscriptions<Session>(this.#context.queue.ownSubscriptions(topic))[0];
+    return mergeSubscriptions<Session>(this.#context.ownSubscriptions(topic))[0];
   }
 
   get #hasWork(): boolean {
@@ -166,7 +165,7 @@ export class HeldCommands {
   }
 
   #wake(): void {
-    if (!this.#isStarted || this.#isRunning || !this.#hasWork) return;
+    if (this.#context.stage !== 'open' || this.#isRunning || !this.#hasWork) return;
     this.#isRunning = true;
     // The caller's cursor has yet to pass the record, and its next records can join the batch.
     queueMicrotask(() => void this.#run());
@@ -174,7 +173,7 @@ export class HeldCommands {
 
   /** Never rejects. */
   async #run(): Promise<void> {
-    const { clock, log } = this.#context.hub;
+    const { clock, log } = this.#context.host.hub;
     const session = this.#session;
     while (this.#hasWork) {
       const isRead = await this.#runRound().catch((error: unknown) => {
@@ -187,7 +186,7 @@ export class HeldCommands {
       await delay(clock, backOffMs(RETRY, this.#failureCount - 1));
     }
     this.#isRunning = false;
-    this.#sender.owed.takeBackAnnounced();
+    this.#sender.lookAhead?.owed.takeBackAnnounced();
     if (!session.closed) session.lag?.resume();
   }
 
@@ -197,8 +196,8 @@ export class HeldCommands {
     if (!isRead && this.blocksStream) return false;
     await this.#awaitCapacity();
     for (const entry of await this.#announceBatch()) {
-      while (!this.#isStopped && this.#context.queue.pause.stops(entry.isAnnounced))
-        await this.#context.queue.pause.whenEnded();
+      while (!this.#isStopped && this.#context.pause?.stops(entry.isAnnounced))
+        await this.#context.pause.whenEnded();
       await this.#awaitCapacity();
       if (await this.#read([entry], (_, record) => this.#settle(entry, record))) {
         // It was blocked, and the others must not overtake it.
@@ -274,7 +273,7 @@ export class HeldCommands {
     use: (entry: Entry, record: DecodedRecord) => void,
   ): Promise<boolean> {
     if (this.#isStopped) return true;
-    const { queues, reads } = this.#context;
+    const { queues, reads } = this.#context.host;
     const missing = new Map(entries.map((entry) => [entry.command, entry]));
     const visit = () =>
       queues.visitPositions([...missing.keys()].sort(byPosition), ({ origin }, command) => {
@@ -313,7 +312,7 @@ export class HeldCommands {
     }
     if (this.#session.durable!.isHolding || (Math.min(message.qos, delivery.qos) === 0 && !entry.isAnnounced))
       return;
-    if (this.#context.queue.pause.stops(entry.isAnnounced)) return;
+    if (this.#context.pause?.stops(entry.isAnnounced)) return;
     // A write to the socket can end the connection, whose final state must then lack the command.
     const index = this.#entries.indexOf(entry);
     this.#remove(entry);
@@ -328,7 +327,7 @@ export class HeldCommands {
     const { message, source } = record;
     if (!this.#session.mayRead(message.topicName, source.topic)) return 'not-authorized';
     if (message.remainingMs <= 0) return 'expired';
-    if (this.#context.queues.isTooOld(this.#session, record)) return 'queue-limit';
+    if (this.#context.host.queues.isTooOld(this.#session, record)) return 'queue-limit';
     if (delivery === undefined) return undefined;
     const fate = this.#sender.decide(record, delivery, wasOffline, true);
     if (fate !== 'send') return fate;

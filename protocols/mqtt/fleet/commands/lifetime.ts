@@ -11,21 +11,23 @@ const UNLIMITED = Number.POSITIVE_INFINITY;
  */
 export class Lifetime {
   readonly #hub: Hub;
+  /** The settings, in which 0 means no limit. */
   readonly #queuedMs: number;
   readonly #keptMs: number | undefined;
   readonly #cutoffs: Cutoffs;
   readonly #atMs: number;
   readonly #atMonotonicMs: number;
   /** Commands that arrived together have the same stamp, and an age takes several readings of the clock. */
-  #last = { stamp: 0, isQueued: false, hasEnded: false };
+  #last: { readonly stamp: number; readonly isQueued: boolean; readonly hasEnded: boolean } | undefined;
 
   constructor(hub: Hub, { commandLifetimeMs, keptLifetimeMs }: MqttOptions) {
     this.#hub = hub;
-    this.#queuedMs = commandLifetimeMs || UNLIMITED;
-    this.#keptMs = keptLifetimeMs === 0 ? UNLIMITED : keptLifetimeMs;
+    this.#queuedMs = commandLifetimeMs;
+    this.#keptMs = keptLifetimeMs;
     this.#cutoffs = hub.commandCutoffs.current;
     this.#atMs = hub.clock.now();
-    this.#atMonotonicMs = hub.clock.monotonic();
+    // V8 allocates a fraction separately.
+    this.#atMonotonicMs = Math.ceil(hub.clock.monotonic());
   }
 
   /** Whether only the default of `mqtt.keep_commands` limits the command. */
@@ -40,7 +42,7 @@ export class Lifetime {
   }
 
   hasEnded(stamp: number, isQueued: boolean): boolean {
-    if (stamp === this.#last.stamp && isQueued === this.#last.isQueued) return this.#last.hasEnded;
+    if (stamp === this.#last?.stamp && isQueued === this.#last.isQueued) return this.#last.hasEnded;
     const hasEnded = this.isFinal(stamp, isQueued) || this.hasAge(stamp, this.#settingMs(stamp, isQueued));
     this.#last = { stamp, isQueued, hasEnded };
     return hasEnded;
@@ -55,8 +57,8 @@ export class Lifetime {
   dueCutoff(stamp: number): { readonly kind: CutoffKind; readonly lifetimeMs: number } | undefined {
     const keptMs = this.#settingMs(stamp, false);
     if (!this.hasAge(stamp, keptMs)) return undefined;
-    if (this.hasAge(stamp, this.#queuedMs))
-      return { kind: 'all', lifetimeMs: Math.max(keptMs, this.#queuedMs) };
+    const queuedMs = this.#settingMs(stamp, true);
+    if (this.hasAge(stamp, queuedMs)) return { kind: 'all', lifetimeMs: Math.max(keptMs, queuedMs) };
     return { kind: this.isDefault(stamp, false) ? 'default' : 'kept', lifetimeMs: keptMs };
   }
 
@@ -75,7 +77,7 @@ export class Lifetime {
 
   #settingMs(stamp: number, isQueued: boolean): number {
     if (this.isDefault(stamp, isQueued)) return KEPT_LIFETIME_MS;
-    return isQueued ? this.#queuedMs : (this.#keptMs ?? UNLIMITED);
+    return (isQueued ? this.#queuedMs : this.#keptMs) || UNLIMITED;
   }
 
   #followsUpgrade(stamp: number): boolean {

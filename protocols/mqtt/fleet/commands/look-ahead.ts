@@ -1,14 +1,16 @@
 // Keeps the backlog of a connected device current. It reads only when a waiting command must be decided.
+
 import { mappingOf } from '../../../mapping/hub-mapping.ts';
 import type { Partition, Timer } from '../../../port/index.ts';
 import type { DecodedRecord } from '../../delivery/backlog/decoded-record.ts';
 import type { QueueCursor } from '../../delivery/backlog/queue-cursor.ts';
 import type { Session } from '../../sessions/live/session.ts';
+import type { QueueNotes } from '../../sessions/state-records/held-record.ts';
 import { isSamePartition, type StampedPosition } from '../../sessions/state-records/stamped-position.ts';
 import { sessionCursor } from '../../sessions/subscriptions/log-source.ts';
 import { Backlog, type TopicState } from './backlog.ts';
 import type { CommandContext } from './context.ts';
-import type { OwedTopics } from './owed-topics.ts';
+import { OwedTopics } from './owed-topics.ts';
 import { currentCommandOf } from './retained-commands.ts';
 import { type Command, hasLater } from './rules.ts';
 
@@ -23,12 +25,30 @@ const TURN_MS = 1000;
 export const TAIL_ONLY_MIN = 1024;
 const TAIL_GROWTH = 8;
 
+/** The partitions that store the session's commands. */
+export function commandPartitions({ host, session, commands }: CommandContext): readonly Partition[] {
+  const filters = [...session.subscriptions.keys()].flatMap((filter) => commands.partsOf(filter));
+  return mappingOf(host.hub).scopes.of(filters).partitions;
+}
+
+export function cursorsOf({ host, session }: CommandContext): readonly QueueCursor[] {
+  return host.queues.ofSession(session).cursors;
+}
+
+/** Call before the cursors start. They visit the offline QoS 0 commands until it is known which of them matter. */
+export function stopAtOfflineCommands(queue: CommandContext): void {
+  const cursors = cursorsOf(queue).filter((cursor) => queue.kept && cursor.mayHaveOfflineQos0);
+  if (cursors.length === 0) return;
+  const partitions = new Set(commandPartitions(queue));
+  for (const cursor of cursors) if (partitions.has(cursor.source.partition)) cursor.stops = 'all';
+}
+
 export class LookAhead {
+  readonly owed: OwedTopics;
   /** Set after {@link isReady} has returned false. `Lag.resume` follows. Never rejects. */
   pending: Promise<void> | undefined;
   readonly #session: Session;
   readonly #context: CommandContext;
-  readonly #owed: OwedTopics;
   #backlog: Backlog | undefined;
   /** Nothing has been sent since the last read. Otherwise a steady stream of commands would stop the waiting ones. */
   #isFresh = false;
@@ -41,17 +61,10 @@ export class LookAhead {
   #charge = 0;
   #turnTimer: Timer | undefined;
 
-  constructor(context: CommandContext, owed: OwedTopics) {
+  constructor(context: CommandContext, notes?: QueueNotes) {
     this.#session = context.session;
     this.#context = context;
-    this.#owed = owed;
-  }
-
-  /** The partitions that store the session's commands. */
-  get partitions(): readonly Partition[] {
-    const { hub, session, commands } = this.#context;
-    const filters = [...session.subscriptions.keys()].flatMap((filter) => commands.partsOf(filter));
-    return mappingOf(hub).scopes.of(filters).partitions;
+    this.owed = new OwedTopics(notes, context.session);
   }
 
   /** Whether the session's cursors have passed the commands that were read. */
@@ -60,16 +73,12 @@ export class LookAhead {
   }
 
   get #cursors(): readonly QueueCursor[] {
-    return this.#context.queues.ofSession(this.#session).cursors;
+    return cursorsOf(this.#context);
   }
 
-  /** Call before the cursors start. They visit the offline QoS 0 commands until it is known which of them matter. */
-  begin(): Promise<void> | undefined {
-    const cursors = this.#cursors.filter((cursor) => this.#context.kept && cursor.mayHaveOfflineQos0);
-    const partitions = new Set(cursors.length > 0 ? this.partitions : []);
-    for (const cursor of cursors) if (partitions.has(cursor.source.partition)) cursor.stops = 'all';
-    // A resend cannot wait for a read.
-    return this.#session.inFlight.size > 0 ? this.#start(false, 1) : undefined;
+  /** Reads the whole queue, because a resend cannot wait for a read. Never rejects. */
+  prepareResends(): Promise<void> {
+    return this.#start(false, 1);
   }
 
   stateOf(topic: string): TopicState | undefined {
@@ -87,7 +96,7 @@ export class LookAhead {
    */
   noteHeld(record: DecodedRecord, isDue: boolean): void {
     if (this.#backlog === undefined || (isDue && !this.stateOf(record.message.topicName))) return;
-    const command = currentCommandOf(this.#context, record);
+    const command = currentCommandOf(this.#context.host, record);
     this.#backlog.add(command).first ??= command;
   }
 
@@ -102,7 +111,7 @@ export class LookAhead {
     if (this.#parts === 1 && (wasFresh || !this.#isComplete || this.#covers(record, isSending))) return true;
     const parts = this.#backlog ? Math.ceil(this.#parts / TAIL_GROWTH) : TAIL_GROWTH ** 2;
     const isLong = this.#cursors.some(({ listedCount }) => listedCount > TAIL_ONLY_MIN);
-    void this.#start(isSending, this.#owed.isEmpty && isLong ? parts : 1);
+    void this.#start(isSending, this.owed.isEmpty && isLong ? parts : 1);
     return false;
   }
 
@@ -140,17 +149,18 @@ export class LookAhead {
 
   /** An upper bound on the unfinished commands. */
   get #count(): number {
-    const { queues, session, queue } = this.#context;
-    return queues.estimate(queues.ofSession(session)).count + queue.held.count;
+    const { queues } = this.#context.host;
+    return queues.estimate(queues.ofSession(this.#session)).count + (this.#context.held?.count ?? 0);
   }
 
   /** Most wake-ups find one command, which needs no second read. */
   #isAlone(): boolean {
-    return this.#owed.isEmpty && !this.#cursors.some((each) => each.mayHaveOfflineQos0) && this.#count === 1;
+    return this.owed.isEmpty && !this.#cursors.some((each) => each.mayHaveOfflineQos0) && this.#count === 1;
   }
 
   async #read(parts: number): Promise<void> {
-    const { session, hub, dispatchers, queue, commands, kept, sharedTopics } = this.#context;
+    const { host, session, commands, kept } = this.#context;
+    const { hub, dispatchers, sharedTopics } = host;
     // A live record gets its cursor once it has been refused.
     await undefined;
     const startMs = hub.clock.monotonic();
@@ -158,20 +168,24 @@ export class LookAhead {
     const backlog = isFirst ? new Backlog() : this.#backlog!;
     const cursors = new Map(this.#cursors.map((cursor) => [cursor.source.partition, cursor]));
     const partStartIn = (log: Partition) => (parts > 1 ? cursors.get(log)?.lastPartStart(parts) : undefined);
-    const starts = new Map(this.partitions.map((log) => [log, partStartIn(log) ?? this.#positionIn(log)]));
+    const starts = new Map(
+      commandPartitions(this.#context).map((log) => [log, partStartIn(log) ?? this.#positionIn(log)]),
+    );
     const source = {
       commands,
       kept,
-      owed: this.#owed,
+      owed: this.owed,
       offlineEnds: new Map([...cursors].map(([log, { offlineEnd }]) => [log, offlineEnd])),
       clientId: session.clientId,
       owner: session.principal,
       subscriptions: dispatchers.storedSubscriptions(session, [...session.subscriptions.keys()]),
       cursors: [...starts].map(([{ topicId, partition }, offset]) => ({ topicId, partition, offset })),
-      passed: isFirst ? [...session.durable!.sentPositions.values(), ...queue.held.toStored()] : [],
+      passed: isFirst
+        ? [...session.durable!.sentPositions.values(), ...(this.#context.held?.toStored() ?? [])]
+        : [],
     };
     const isTooLarge = () => this.#charge === 0 && backlog.topics.size > OWN_TOPICS_MAX;
-    const isComplete = await backlog.read(this.#context, source, (command, state, isPassed) => {
+    const isComplete = await backlog.read(host, source, (command, state, isPassed) => {
       if (isPassed) state.first ??= command;
       return !session.closed && !isTooLarge();
     });
@@ -189,15 +203,15 @@ export class LookAhead {
     this.#isComplete &&= isComplete;
     if (isFirst && this.#charge > 0) this.#endTurnAfter(TURN_MS + hub.clock.monotonic() - startMs);
     if (!isFirst || parts > 1 || !isComplete || session.closed) return;
-    this.#owed.keepIf((topic) => this.stateOf(topic)?.newest !== undefined);
+    this.owed.keepIf((topic) => this.stateOf(topic)?.newest !== undefined);
     this.#setStops(backlog);
   }
 
   /** A device that stops reading must not keep the others waiting. */
   #endTurnAfter(delayMs: number): void {
     this.#turnTimer?.cancel();
-    this.#turnTimer = this.#context.hub.clock.setTimer(delayMs, () => {
-      if (this.pending !== undefined || !this.#context.sharedTopics.hasWaiters)
+    this.#turnTimer = this.#context.host.hub.clock.setTimer(delayMs, () => {
+      if (this.pending !== undefined || !this.#context.host.sharedTopics.hasWaiters)
         return this.#endTurnAfter(TURN_MS);
       const { topics } = this.#backlog!;
       // A resend cannot wait for a read, so the topics that are in flight stay.
@@ -221,13 +235,13 @@ export class LookAhead {
   }
 
   #positionIn(log: Partition): number {
-    const source = this.#context.dispatchers.sourceOf(log);
+    const source = this.#context.host.dispatchers.sourceOf(log);
     return source ? sessionCursor(this.#session, source) : log.highWatermark;
   }
 
   #release(): void {
     this.#turnTimer?.cancel();
-    this.#context.sharedTopics.release(this.#charge);
+    this.#context.host.sharedTopics.release(this.#charge);
     this.#charge = 0;
   }
 }

@@ -15,7 +15,7 @@ const CHARACTERS_MAX = 8192;
 
 export class OwedTopics {
   /** See {@link owedTopicsOf}. */
-  possible: ReadonlyMap<string, number> | undefined;
+  readonly possible: ReadonlyMap<string, number> | undefined;
   readonly #session: Session | undefined;
   /** A change replaces the chunk, so that the session can tell which ones to write. */
   #chunks: (readonly string[])[];
@@ -81,12 +81,6 @@ export class OwedTopics {
   /** Forgets the topics on which nothing can be sent any longer. */
   keepIf(isWaiting: (topic: string) => boolean): void {
     for (const topic of this.#chunkByTopic.keys()) if (!isWaiting(topic)) this.#delete(topic);
-  }
-
-  clear(): void {
-    this.possible = undefined;
-    this.#chunks = [];
-    for (const each of [this.#chunkByTopic, this.#provisional]) each.clear();
   }
 
   toStored(): QueueNotes {

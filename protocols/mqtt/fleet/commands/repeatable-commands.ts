@@ -32,7 +32,15 @@ export class RepeatableCommands {
     else if (recentFrom > 2 * inFlight.size + ACKNOWLEDGED_MAX)
       this.#sent = this.#sent.filter((sent, index) => index >= recentFrom || this.#isInFlight(sent));
     if (topic === this.#absentTopic) this.#absentTopic = undefined;
-    this.#sent.push({ topic, packetId, offset });
+    // The first `push` would reserve room for 17, and most devices have one command at a time.
+    if (this.#sent.length === 0) this.#sent = [{ topic, packetId, offset }];
+    else this.#sent.push({ topic, packetId, offset });
+  }
+
+  /** Whether no command can be repeated. */
+  get isIdle(): boolean {
+    const { isStored, sentPositions } = this.#session.durable!;
+    return isStored && sentPositions.size === 0;
   }
 
   /** Whether a lost connection or a crash could repeat a command on this topic. */

@@ -69,7 +69,11 @@ export class RetainedCommands {
 
   constructor(context: CommandContext) {
     this.#session = context.session;
-    this.#host = context;
+    this.#host = context.host;
+  }
+
+  get isIdle(): boolean {
+    return this.pending === undefined && this.#outdated === undefined;
   }
 
   onSubscribed(): void {

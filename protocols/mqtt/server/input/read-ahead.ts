@@ -134,7 +134,7 @@ export class ReadAhead {
     this.#isSearched = true;
     const { session, output } = this.#client;
     if (session?.commands && (this.#isAtBarrier || output.sink.readableEnded))
-      session.commands.pause.hasLeft = true;
+      session.commands.openPause().hasLeft = true;
     if (at === tail.start && tail.length > 0) return undefined;
     this.#storeUpTo(at);
     tail.release();

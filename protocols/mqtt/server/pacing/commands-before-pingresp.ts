@@ -31,9 +31,9 @@ export function answerAfterCommands(client: ConnectedClient): boolean {
   if (followsSubscribe) commands.hasNewSubscriptions = false;
   const followsResumption = session.isJustResumed;
   session.isJustResumed = false;
-  if (!followsResumption && !followsSubscribe && !commands?.pause.isActive) return false;
+  if (!followsResumption && !followsSubscribe && !commands?.pause?.isActive) return false;
   owedResponses.set(client, 1);
-  commands?.pause.end();
+  commands?.pause?.end();
   const point = context.dispatchers.currentPoint(session);
   const answer = () => {
     const responses = Buffer.alloc(owedResponses.get(client)! * PINGRESP.length, PINGRESP);
@@ -67,7 +67,9 @@ function pause({ session, output, context }: ConnectedClient): void {
   const { clock } = context.hub;
   const watch = new DownloadWatch();
   const largeMessageEnd = output.writtenBytes + output.pendingBytes;
-  session.commands?.pause.begin(clock, LEAVE_MS + session.delivered * HANDLING_MS_PER_MESSAGE, () =>
-    watch.isAdvancing({ sink: output.sink, writtenBytes: output.writtenBytes, largeMessageEnd }, clock),
-  );
+  session.commands
+    ?.openPause()
+    .begin(clock, LEAVE_MS + session.delivered * HANDLING_MS_PER_MESSAGE, () =>
+      watch.isAdvancing({ sink: output.sink, writtenBytes: output.writtenBytes, largeMessageEnd }, clock),
+    );
 }

@@ -25,17 +25,23 @@ export interface CommandListener<Session> extends CommandScope {
   readonly hasOldBacklog: boolean;
   /** Set by {@link claim}, and cleared by the next PINGREQ. */
   hasNewSubscriptions: boolean;
-  readonly pause: CommandPause;
-  /** See fleet/commands/held-commands.ts. */
-  readonly held: { readonly count: number; start(): void; toStored(): HeldCommand[] };
+  /** Set by {@link openPause}. */
+  readonly pause: CommandPause | undefined;
+  /** Set while commands are held; see fleet/commands/held-commands.ts. */
+  readonly held: { readonly count: number; toStored(): HeldCommand[] } | undefined;
   /** See fleet/commands/command-sender.ts. Its records are decoded ones. */
   readonly sender: {
     expiresInFlight(record: Origin): boolean;
     noteResending(record: Origin, packetId: number): void;
-    readonly retained: { isOutdated(topic: string, entry: Origin): boolean };
+    readonly retained: { isOutdated(topic: string, entry: Origin): boolean } | undefined;
   };
   /** Call once the cursors are restored. Nothing may be sent until it resolves. Never rejects. */
   prepare(): Promise<void> | undefined;
+  /** Call once the in-flight messages have been resent. */
+  start(): void;
+  openPause(): CommandPause;
+  /** Call after a write of the session. It releases the parts that have no work left. */
+  onStored(): void;
   /** Whether to {@link offer} a decoded QoS 0 record, although it arrived while the device was offline. */
   keepsOffline(record: Origin): boolean;
   /** Sends, holds or drops the decoded record at the session's cursor. After false, `Lag.resume` follows. */

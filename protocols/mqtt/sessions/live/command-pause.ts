@@ -11,6 +11,10 @@ export class CommandPause {
     return this.#timer !== undefined;
   }
 
+  get isIdle(): boolean {
+    return !this.hasLeft && !this.isActive;
+  }
+
   /** A command at QoS 1 is repeated if the device does not read it, so only a departure stops it. */
   stops(isAtQos0: boolean): boolean {
     return this.hasLeft || (isAtQos0 && this.isActive);
