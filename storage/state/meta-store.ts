@@ -85,6 +85,8 @@ export const counterKeyOf = (counter: string): string => COUNTER_PREFIX + counte
 
 /** The history only has to bridge the time between a list and its watch. */
 const HISTORY_TRANSACTIONS_MAX = 64;
+/** A transaction can add a thousand devices. The latest one is kept whatever its size. */
+const HISTORY_CHANGES_MAX = 256;
 const KEY_LENGTH_MAX = 512;
 const ENTRY_PREFIX = 'e/';
 const COUNTER_PREFIX = 'counter/';
@@ -111,6 +113,7 @@ class LevelMetaStore implements MetaStore {
   /** The oldest revision from which a watch can start. */
   #historyStartRevision: number;
   readonly #history: (readonly MetaChange[])[] = [];
+  #historyChangeCount = 0;
   readonly #watches = new Set<Watch>();
   /** Settles when all queued transactions have finished. */
   #queue: Promise<unknown> = Promise.resolve();
@@ -228,8 +231,12 @@ class LevelMetaStore implements MetaStore {
   #notify(changes: readonly MetaChange[]): void {
     if (changes.length === 0) return;
     this.#history.push(changes);
-    if (this.#history.length > HISTORY_TRANSACTIONS_MAX) {
-      this.#historyStartRevision = this.#history.shift()![0]!.revision;
+    this.#historyChangeCount += changes.length;
+    const lengthMax = () => (this.#historyChangeCount > HISTORY_CHANGES_MAX ? 1 : HISTORY_TRANSACTIONS_MAX);
+    while (this.#history.length > lengthMax()) {
+      const oldest = this.#history.shift()!;
+      this.#historyChangeCount -= oldest.length;
+      this.#historyStartRevision = oldest[0]!.revision;
     }
     for (const watch of this.#watches) watch.notify(changes);
   }

@@ -50,3 +50,13 @@ test('revisions start at 1, and the first of several conflicting transactions ap
   expect(outcomes).toEqual(['applied', 'refused', 'refused', 'refused']);
   expect((await store.get('a'))?.value).toBe(1);
 });
+
+test('the history for watches keeps only the latest of several large transactions', async () => {
+  const put = Array.from({ length: 1000 }, (_, index) => ({ key: `user/${index}`, value: index }));
+  await store.transact({ put });
+  await store.transact({ put });
+  expect(store.watch('', 0, () => {})).toBe('compacted');
+  const seen = [];
+  store.watch('', 1, (changes) => seen.push(changes.length));
+  expect(seen).toEqual([1000]);
+});
