@@ -1,8 +1,8 @@
 // In-memory index of persistent sessions: record offsets, deadlines and counts. The records are read on demand.
 
+import { NO_ITEMS, sharedIfEmpty } from '../../../../storage/base/empty.ts';
 import { FairShare } from '../../../../storage/base/fair-share.ts';
 import { correctedMs, messageTimeMs } from '../../../../storage/base/wall-time.ts';
-import { extendPrincipal } from '../../../access/principals.ts';
 import type { Clock, Principal, TopicIndex } from '../../../port/index.ts';
 import { loginRuleBytes } from '../../wire/limits/login-rule-limits.ts';
 import { stringBytes } from '../../wire/limits/strings.ts';
@@ -12,21 +12,71 @@ import { countSubscriptions, decodeSubscriptionsKey } from '../state-records/sub
 import { type CacheSlot, RecordCache } from './record-cache.ts';
 import { type Deadlines, deadlinesOf, NO_DEADLINES, type SessionTimes } from './session-rules.ts';
 
+/** A record with some of a session's subscriptions, or with its held commands. */
+interface ChunkLocation {
+  readonly number: number;
+  readonly offset: number;
+  readonly subscriptionCount: number;
+}
+
 /** The `…Offset` fields are offsets in the session's state partition; −1 if there is no such record. */
-export interface IndexEntry extends SessionTimes, CacheSlot {
-  sessionOffset: number;
-  cursorsOffset: number;
-  deliveryOffset: number;
-  receivedOffset: number;
+class Entry implements SessionTimes, CacheSlot {
+  sessionOffset = -1;
+  cursorsOffset = -1;
+  deliveryOffset = -1;
+  receivedOffset = -1;
+  disconnectedAtMs = -1;
+  willDelaySeconds = -1;
   owner: Principal | undefined;
   /** Unlike that of the session record, it is false once the device has connected. */
-  isPrepared: boolean;
+  isPrepared = false;
   /** Subscriptions embedded in a version 1 session record. */
-  inlineSubscriptionCount: number;
-  /** Subscription records, as flattened triples of chunk number, offset and subscription count. */
-  chunks: readonly number[];
-  inFlightCount: number;
+  inlineSubscriptionCount = 0;
+  inFlightCount = 0;
+  cached: CacheSlot['cached'];
+  /** Signed, because V8 would allocate the usual 0xFFFFFFFF separately. */
+  #expirySeconds = 0;
+  /** Chunk 0, which is the only chunk of most sessions. */
+  #firstChunkOffset = -1;
+  #firstChunkCount = 0;
+  #otherChunks: readonly ChunkLocation[] = NO_ITEMS;
+
+  get expirySeconds(): number {
+    return this.#expirySeconds >>> 0;
+  }
+
+  set expirySeconds(seconds: number) {
+    this.#expirySeconds = seconds | 0;
+  }
+
+  get chunks(): readonly ChunkLocation[] {
+    if (this.#firstChunkOffset < 0) return this.#otherChunks;
+    const first = { number: 0, offset: this.#firstChunkOffset, subscriptionCount: this.#firstChunkCount };
+    return [first, ...this.#otherChunks];
+  }
+
+  get subscriptionCount(): number {
+    let count = this.inlineSubscriptionCount + this.#firstChunkCount;
+    for (const { subscriptionCount } of this.#otherChunks) count += subscriptionCount;
+    return count;
+  }
+
+  /** An offset of −1 removes the chunk. */
+  setChunk(chunk: ChunkLocation): void {
+    if (chunk.number === 0) {
+      this.#firstChunkOffset = chunk.offset;
+      this.#firstChunkCount = chunk.subscriptionCount;
+      return;
+    }
+    const chunks = this.#otherChunks;
+    const at = chunks.findIndex(({ number }) => number === chunk.number);
+    // Unlike `splice`, this leaves no spare capacity.
+    const changed = chunks.toSpliced(at < 0 ? chunks.length : at, 1, ...(chunk.offset < 0 ? [] : [chunk]));
+    this.#otherChunks = sharedIfEmpty(changed);
+  }
 }
+
+export type IndexEntry = Readonly<Omit<Entry, 'setChunk'>>;
 
 export interface SessionSummary {
   readonly expirySeconds: number;
@@ -35,9 +85,6 @@ export interface SessionSummary {
   /** Applies while the session is offline; Infinity if it never expires. */
   readonly expiresAtMs: number;
 }
-
-/** Array elements per subscription record in {@link IndexEntry.chunks}. */
-const CHUNK_FIELDS = 3;
 
 /** Measured memory of an offline session, and an allowance for each of its subscriptions. */
 const SESSION_BYTES = 704;
@@ -59,8 +106,10 @@ export class SessionIndex {
   readonly #clock: Clock;
   readonly #startedAtMs: number;
   readonly #isDeleted: (owner: Principal | undefined) => boolean;
-  readonly #entries = new Map<string, IndexEntry>();
+  readonly #entries = new Map<string, Entry>();
   #topicIndex: TopicIndex | undefined;
+  #cachesConnected = true;
+  #lastListener = '';
   #stopIndexing: (() => void) | undefined;
 
   constructor(
@@ -84,11 +133,23 @@ export class SessionIndex {
     this.#updateIndexing();
   }
 
+  /**
+   * Call once the stored sessions are loaded, if all later connections are on this node. The session and delivery records
+   * of a connected client are then not cached, because nothing reads them before its final write replaces them.
+   */
+  stopCachingConnected(): void {
+    this.#cachesConnected = false;
+  }
+
+  #isCached(entry: Entry): boolean {
+    return this.#cachesConnected || entry.disconnectedAtMs >= 0;
+  }
+
   clientIds(): IterableIterator<string> {
     return this.#entries.keys();
   }
 
-  get(clientId: string): Readonly<IndexEntry> | undefined {
+  get(clientId: string): IndexEntry | undefined {
     return this.#entries.get(clientId);
   }
 
@@ -128,9 +189,9 @@ export class SessionIndex {
   summaryOf(clientId: string): SessionSummary | undefined {
     const entry = this.#entries.get(clientId);
     if (entry === undefined || entry.sessionOffset < 0) return undefined;
-    const { expirySeconds, inFlightCount } = entry;
+    const { expirySeconds, subscriptionCount, inFlightCount } = entry;
     const { expiresAtMs } = this.deadlinesOf(clientId);
-    return { expirySeconds, subscriptionCount: subscriptionCountOf(entry), inFlightCount, expiresAtMs };
+    return { expirySeconds, subscriptionCount, inFlightCount, expiresAtMs };
   }
 
   /** Marks the will as published, even if the stored record still contains it. */
@@ -155,14 +216,14 @@ export class SessionIndex {
   applyCursors(clientId: string, value: Buffer | null, offset: number): void {
     const entry = this.#entryFor(clientId, value);
     if (entry === undefined) return;
-    entry.cursorsOffset = value === null ? -1 : offset;
+    entry.cursorsOffset = offsetOf(value, offset);
     this.#cache.apply(entry, 'baseHead', value?.subarray(0, SNAPSHOT_HEAD_BYTES) ?? null);
   }
 
   applyReceived(clientId: string, value: Buffer | null, offset: number): void {
     const entry = this.#entryFor(clientId, value);
     if (entry === undefined) return;
-    entry.receivedOffset = value === null ? -1 : offset;
+    entry.receivedOffset = offsetOf(value, offset);
     this.#cache.apply(entry, 'received', value);
   }
 
@@ -181,24 +242,37 @@ export class SessionIndex {
       entry.owner?.name !== owner?.name ||
       entry.owner?.loginRules !== owner?.loginRules;
     if (changesCounts) this.#count(clientId, entry, -1);
-    entry.sessionOffset = offset;
+    entry.sessionOffset = offsetOf(value, offset);
     entry.isPrepared = isPrepared;
     entry.expirySeconds = expirySeconds;
     entry.disconnectedAtMs = disconnectedAtMs;
     entry.inlineSubscriptionCount = inlineSubscriptionCount;
     entry.willDelaySeconds = willDelaySeconds;
-    entry.owner = owner && extendPrincipal(owner, { clientId });
+    entry.owner = owner && this.#compact(owner, entry.owner?.clientId ?? clientId);
     if (changesCounts) this.#count(clientId, entry, 1);
-    this.#cache.apply(entry, 'session', value);
+    this.#cache.apply(entry, 'session', this.#isCached(entry) ? value : null);
+    if (!this.#isCached(entry)) this.#cache.apply(entry, 'delivery', null);
+  }
+
+  /** Adds the client ID. Each decoded record has its own copies of the strings, so equal ones are shared. */
+  #compact({ name, listener, remoteAddress, ...others }: Principal, clientId: string): Principal {
+    if (listener !== this.#lastListener) this.#lastListener = listener;
+    return {
+      name: name === clientId ? clientId : name,
+      listener: this.#lastListener,
+      remoteAddress,
+      clientId,
+      ...others,
+    };
   }
 
   /** Returns the ID of the checkpoint to which the record refers, if any. */
   applyDelivery(clientId: string, value: Buffer | null, offset: number): string | undefined {
     const entry = this.#entryFor(clientId, value);
     if (entry === undefined) return undefined;
-    entry.deliveryOffset = value === null ? -1 : offset;
+    entry.deliveryOffset = offsetOf(value, offset);
     entry.inFlightCount = 0;
-    this.#cache.apply(entry, 'delivery', value);
+    this.#cache.apply(entry, 'delivery', this.#isCached(entry) ? value : null);
     if (value === null) return undefined;
     const { inFlightCount, checkpointId } = summarizeDelivery(value);
     entry.inFlightCount = inFlightCount;
@@ -209,21 +283,17 @@ export class SessionIndex {
     const { number, clientId } = decodeSubscriptionsKey(key);
     const entry = this.#entryFor(clientId, value);
     if (entry === undefined) return;
-    const count = value === null ? 0 : countSubscriptions(value);
+    const subscriptionCount = value === null ? 0 : countSubscriptions(value);
     this.#count(clientId, entry, -1);
-    const { chunks } = entry;
-    let at = 0;
-    while (at < chunks.length && chunks[at] !== number) at += CHUNK_FIELDS;
-    // Unlike `splice`, this leaves no spare capacity.
-    entry.chunks = chunks.toSpliced(at, CHUNK_FIELDS, ...(value === null ? [] : [number, offset, count]));
+    entry.setChunk({ number, offset: offsetOf(value, offset), subscriptionCount });
     this.#count(clientId, entry, 1);
     if (number === 0) this.#cache.apply(entry, 'subscriptions', value);
   }
 
-  #count(clientId: string, entry: IndexEntry, sign: 1 | -1): void {
+  #count(clientId: string, entry: Entry, sign: 1 | -1): void {
     if (entry.sessionOffset < 0) return;
     const owner = entry.owner?.name;
-    const subscriptionCount = subscriptionCountOf(entry);
+    const { subscriptionCount } = entry;
     this.sessions.take(owner, sign);
     this.subscriptions.take(owner, sign * subscriptionCount);
     this.bytes.take(owner, sign * (sessionBytes(clientId, subscriptionCount) + loginRuleBytes(entry.owner)));
@@ -248,49 +318,17 @@ export class SessionIndex {
   }
 
   /** A tombstone creates no entry. */
-  #entryFor(clientId: string, value: Buffer | null): IndexEntry | undefined {
+  #entryFor(clientId: string, value: Buffer | null): Entry | undefined {
     return value === null ? this.#entries.get(clientId) : this.#getOrCreateEntry(clientId);
   }
 
   /** Creates the entry on demand: after compaction, a session's other records may precede its session record. */
-  #getOrCreateEntry(clientId: string): IndexEntry {
-    const existing = this.#entries.get(clientId);
-    if (existing !== undefined) return existing;
-    const entry: IndexEntry = {
-      sessionOffset: -1,
-      cursorsOffset: -1,
-      deliveryOffset: -1,
-      receivedOffset: -1,
-      expirySeconds: 0,
-      disconnectedAtMs: -1,
-      willDelaySeconds: -1,
-      owner: undefined,
-      isPrepared: false,
-      inlineSubscriptionCount: 0,
-      chunks: [],
-      inFlightCount: 0,
-      cached: undefined,
-    };
-    this.#entries.set(clientId, entry);
-    return entry;
+  #getOrCreateEntry(clientId: string): Entry {
+    return this.#entries.getOrInsertComputed(clientId, () => new Entry());
   }
 }
 
-function subscriptionCountOf({ inlineSubscriptionCount, chunks }: IndexEntry): number {
-  let count = inlineSubscriptionCount;
-  for (let at = 2; at < chunks.length; at += CHUNK_FIELDS) count += chunks[at]!;
-  return count;
-}
-
-export interface ChunkLocation {
-  readonly number: number;
-  readonly offset: number;
-}
-
-export function unpackChunks(chunks: readonly number[]): ChunkLocation[] {
-  const locations: ChunkLocation[] = [];
-  for (let at = 0; at < chunks.length; at += CHUNK_FIELDS) {
-    locations.push({ number: chunks[at]!, offset: chunks[at + 1]! });
-  }
-  return locations;
+/** The log computes offsets as floating-point numbers, which V8 would allocate separately in every entry. */
+function offsetOf(value: Buffer | null, offset: number): number {
+  return value === null ? -1 : Math.trunc(offset);
 }

@@ -57,7 +57,7 @@ import {
 } from '../state-records/subscription-record.ts';
 import type { WillRecords } from '../state-records/will-record.ts';
 import { type CachedKind, RecordCache } from './record-cache.ts';
-import { type IndexEntry, SessionIndex, unpackChunks } from './session-index.ts';
+import { type IndexEntry, SessionIndex } from './session-index.ts';
 import { SharedCheckpoints } from './shared-checkpoints.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';
 
@@ -244,6 +244,7 @@ export class SessionStore {
       apply: (partition, key, value, offset) => store.apply(partition, key, value, offset),
     });
     store.index.removeOrphans();
+    store.index.stopCachingConnected();
     store.#openedStamp = hub.arrivals.next();
     hub.memory.pressure.caches.add(() => store.clearCaches());
     if (store.#hasBacklogIndex) await store.#deleteBacklogIndex();
@@ -302,7 +303,7 @@ export class SessionStore {
   /** Returns the changes that delete all of a client's records except the session record. */
   removals(clientId: string): SessionChanges {
     const { chunks = [], cursorsOffset = -1 } = this.index.get(clientId) ?? {};
-    const subscriptions = new Map(unpackChunks(chunks).map(({ number: chunkNumber }) => [chunkNumber, []]));
+    const subscriptions = new Map(chunks.map(({ number: chunkNumber }) => [chunkNumber, []]));
     return { subscriptions, delivery: null, received: null, ...(cursorsOffset < 0 ? {} : { base: null }) };
   }
 
@@ -311,8 +312,7 @@ export class SessionStore {
     const entry = this.index.get(clientId);
     if (entry === undefined) return undefined;
     const partition = this.#openTable.partitionOf(clientId);
-    const { cursorsOffset, deliveryOffset } = entry;
-    const chunks = unpackChunks(entry.chunks);
+    const { cursorsOffset, deliveryOffset, chunks } = entry;
     const locations: RecordLocation[] = [
       { offset: entry.sessionOffset, kind: 'session' },
       { offset: cursorsOffset, kind: 'baseHead' },

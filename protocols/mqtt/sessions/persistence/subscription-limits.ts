@@ -26,8 +26,8 @@ export class SubscriptionLimits {
   /** The subscriptions of sessions that end with their connection. */
   readonly #transient = new FairShare(Number.POSITIVE_INFINITY);
   readonly #transientCounts = new Map<Session, number>();
-  /** Connected persistent sessions whose stored subscriptions may be outdated. */
-  readonly #unstored = new Map<Owner, Set<Session>>();
+  /** Connected persistent sessions whose stored subscriptions may be outdated. A device has only one, which needs no set. */
+  readonly #unstored = new Map<Owner, Session | Set<Session>>();
   readonly #reserve: ShortageReserve;
 
   constructor(options: SubscriptionLimitsOptions) {
@@ -67,11 +67,8 @@ export class SubscriptionLimits {
   noteChanged(session: Session): void {
     const { owner, subscriptions } = session;
     if (session.durable !== undefined) {
-      const sessions = this.#unstored.get(owner) ?? new Set();
-      if (session.closed) sessions.delete(session);
-      else sessions.add(session);
-      if (sessions.size === 0) this.#unstored.delete(owner);
-      else this.#unstored.set(owner, sessions);
+      if (session.closed) this.#forgetUnstored(session);
+      else this.#addUnstored(session);
       return;
     }
     this.#transient.take(owner, subscriptions.size - (this.#transientCounts.get(session) ?? 0));
@@ -79,14 +76,29 @@ export class SubscriptionLimits {
     else this.#transientCounts.set(session, subscriptions.size);
   }
 
+  #addUnstored(session: Session): void {
+    const others = this.#unstored.get(session.owner);
+    if (others instanceof Set) others.add(session);
+    else if (others !== session)
+      this.#unstored.set(session.owner, others ? new Set([others, session]) : session);
+  }
+
+  #forgetUnstored(session: Session): void {
+    const sessions = this.#unstored.get(session.owner);
+    const isLast =
+      sessions instanceof Set ? sessions.delete(session) && sessions.size === 0 : sessions === session;
+    if (isLast) this.#unstored.delete(session.owner);
+  }
+
   #countOf(owner: Owner): number {
     const { stored } = this.#options.sessions;
     let count = this.#transient.heldBy(owner) + stored.subscriptions.heldBy(owner);
     const sessions = this.#unstored.get(owner);
-    for (const session of sessions ?? []) {
+    if (sessions === undefined) return count;
+    for (const session of sessions instanceof Set ? sessions : [sessions]) {
       const difference =
         session.subscriptions.size - (stored.summaryOf(session.clientId)?.subscriptionCount ?? 0);
-      if (difference === 0) sessions?.delete(session);
+      if (difference === 0) this.#forgetUnstored(session);
       count += difference;
     }
     return count;

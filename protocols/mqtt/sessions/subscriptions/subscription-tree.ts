@@ -28,8 +28,8 @@ interface Node<Item> {
   child: Node<Item> | undefined;
   /** Replaces `child` once there are several children. */
   children: Map<string, Node<Item>> | undefined;
-  /** Subscriptions whose filter ends here, one per subscriber [MQTT-3.8.4-3]; never empty. */
-  subscriptions: Map<unknown, Item> | undefined;
+  /** Subscriptions whose filter ends here, one per subscriber [MQTT-3.8.4-3]. A single one needs no Map; never empty. */
+  subscriptions: Item | Map<unknown, Item> | undefined;
   /** Deferred subscriptions whose first wildcard follows this node, by subscriber and filter; never empty. */
   deferred: Map<unknown, Map<string, Item>> | undefined;
 }
@@ -109,7 +109,7 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     const nodes = [this.#root];
     for (const { child, children, subscriptions, deferred } of nodes) {
       for (const next of children?.values() ?? (child ? [child] : [])) nodes.push(next);
-      for (const item of subscriptions?.values() ?? []) items.push(item);
+      collect(subscriptions, items);
       for (const byFilter of deferred?.values() ?? []) for (const item of byFilter.values()) items.push(item);
     }
     return items;
@@ -121,11 +121,11 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     const levels = filter.split('/');
     this.#version++;
     const deferred = this.#deferredOf(levels, subscriber);
-    const subscriptions = this.#find(levels)?.subscriptions;
-    const previous = deferred?.get(filter) ?? subscriptions?.get(subscriber);
+    const node = this.#find(levels);
+    const previous = deferred?.get(filter) ?? subscriptionOf(node, subscriber);
     if (previous !== undefined) {
       if (deferred?.has(filter)) deferred.set(filter, subscription);
-      else subscriptions?.set(subscriber, subscription);
+      else putSubscription(node!, subscription);
       return previous;
     }
     this.#count(subscription, 1);
@@ -133,9 +133,7 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
       this.#addDeferred(subscription, levels);
       return undefined;
     }
-    const node = this.#ensure(levels, filter);
-    node.subscriptions ??= new Map();
-    node.subscriptions.set(subscriber, subscription);
+    putSubscription(this.#ensure(levels, filter), subscription);
     return undefined;
   }
 
@@ -219,7 +217,7 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     for (; first < count; first++) {
       const node = nodes[first]!;
       nodes[first] = undefined;
-      collect(node, match);
+      collect(node.subscriptions, match.subscriptions);
       // `a/#` matches `a` too (section 4.7.1.2).
       collectBelow(node, match);
     }
@@ -257,10 +255,11 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
 
   #remove(levels: readonly string[], subscriber: Item['subscriber']): Item | undefined {
     const node = this.#find(levels);
-    const previous = node?.subscriptions?.get(subscriber);
-    if (!previous || !node?.subscriptions) return undefined;
-    node.subscriptions.delete(subscriber);
-    if (node.subscriptions.size === 0) node.subscriptions = undefined;
+    const previous = subscriptionOf(node, subscriber);
+    if (!previous || !node) return undefined;
+    if (node.subscriptions instanceof Map && node.subscriptions.size > 1)
+      node.subscriptions.delete(subscriber);
+    else node.subscriptions = undefined;
     this.#heldBytes -= NODE_BYTES * prune(node);
     this.#shapes.remove(levels);
     return previous;
@@ -298,16 +297,30 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
   }
 }
 
-function collect<Item extends Subscription<unknown>>(
+function subscriptionOf<Item extends Subscription<unknown>>(
   node: Node<Item> | undefined,
-  match: TreeMatch<Item>,
-): void {
-  if (node?.subscriptions) for (const item of node.subscriptions.values()) match.subscriptions.push(item);
+  subscriber: unknown,
+): Item | undefined {
+  const subscriptions = node?.subscriptions;
+  if (subscriptions instanceof Map) return subscriptions.get(subscriber);
+  return subscriptions?.subscriber === subscriber ? subscriptions : undefined;
+}
+
+function putSubscription<Item extends Subscription<unknown>>(node: Node<Item>, item: Item): void {
+  const others = node.subscriptions;
+  if (others instanceof Map) others.set(item.subscriber, item);
+  else if (others === undefined || others.subscriber === item.subscriber) node.subscriptions = item;
+  else node.subscriptions = new Map([others, item].map((each) => [each.subscriber, each]));
+}
+
+function collect<Item>(subscriptions: Node<Item>['subscriptions'], found: Item[]): void {
+  if (subscriptions instanceof Map) for (const item of subscriptions.values()) found.push(item);
+  else if (subscriptions !== undefined) found.push(subscriptions);
 }
 
 /** Adds the subscriptions that apply to all topics from this node down. */
 function collectBelow<Item extends Subscription<unknown>>(node: Node<Item>, match: TreeMatch<Item>): void {
-  collect(childOf(node, '#'), match);
+  collect(childOf(node, '#')?.subscriptions, match.subscriptions);
   if (node.deferred) match.deferred.push(node.deferred);
 }
 
