@@ -23,7 +23,7 @@ export const SLICE_VISITS = 1000;
 const SLICE_PAUSE_MS = 10;
 
 interface PendingFlush {
-  readonly sessions: Set<DurableSession>;
+  readonly sessions: DurableSession[];
   readonly openedAtMs: number;
   readonly timer: Timer;
 }
@@ -31,10 +31,10 @@ interface PendingFlush {
 export class ConnectedSessions {
   readonly #clock: Clock;
   readonly #sessions = new Set<DurableSession>();
-  readonly #dirtySessions = new Map<DurableSession, PendingFlush>();
   /** Oldest first. */
   readonly #flushes: PendingFlush[] = [];
   #refreshTimer: Timer | undefined;
+  #isClosed = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -51,29 +51,22 @@ export class ConnectedSessions {
 
   delete(session: DurableSession): void {
     this.#sessions.delete(session);
-    this.#markClean(session);
-  }
-
-  /** Returns whether the session was dirty. */
-  #markClean(session: DurableSession): boolean {
-    this.#dirtySessions.get(session)?.sessions.delete(session);
-    return this.#dirtySessions.delete(session);
+    session.awaitsFlush = false;
   }
 
   markDirty(session: DurableSession): void {
-    if (this.#dirtySessions.has(session)) return;
-    const flush = this.#openFlush();
-    flush.sessions.add(session);
-    this.#dirtySessions.set(session, flush);
+    if (session.awaitsFlush) return;
+    session.awaitsFlush = true;
+    this.#openFlush().sessions.push(session);
   }
 
   #openFlush(): PendingFlush {
     const nowMs = this.#clock.monotonic();
     const last = this.#flushes.at(-1);
-    if (last && (last.sessions.size < SLICE_SESSIONS || nowMs - last.openedAtMs < COLLECTION_MS_MIN))
+    if (last && (last.sessions.length < SLICE_SESSIONS || nowMs - last.openedAtMs < COLLECTION_MS_MIN))
       return last;
     const timer = this.#clock.setTimer(FLUSH_INTERVAL_MS, () => void this.#flushOldest());
-    const flush = { sessions: new Set<DurableSession>(), openedAtMs: nowMs, timer };
+    const flush = { sessions: [], openedAtMs: nowMs, timer };
     this.#flushes.push(flush);
     return flush;
   }
@@ -81,7 +74,8 @@ export class ConnectedSessions {
   /** Never rejects. */
   async #flushOldest(): Promise<void> {
     for (const session of this.#flushes.shift()!.sessions) {
-      if (!this.#markClean(session)) continue;
+      if (!session.awaitsFlush || this.#isClosed) continue;
+      session.awaitsFlush = false;
       void session.flush();
       if (!mayRun('connections')) await nextSlice('connections');
     }
@@ -94,7 +88,7 @@ export class ConnectedSessions {
   }
 
   close(): void {
-    this.#dirtySessions.clear();
+    this.#isClosed = true;
     for (const { timer } of this.#flushes) timer.cancel();
     this.#refreshTimer?.cancel();
   }

@@ -1,7 +1,7 @@
 // Persists a connected session. It tracks state changes and holds back packets, in order, until the state they depend
 // on is on disk. Changes are batched, with one write in flight at a time.
 import { assert } from '../../../../storage/base/assert.ts';
-import { LazyMap } from '../../../../storage/base/lazy-map.ts';
+import { NO_ENTRIES, NO_ITEMS, sharedIfEmpty } from '../../../../storage/base/empty.ts';
 import type { AppendRejected, Hub, Partition } from '../../../port/index.ts';
 import type { Session } from '../../sessions/live/session.ts';
 import type { SentPosition, SessionPersistence } from '../../sessions/live/session-persistence.ts';
@@ -55,10 +55,11 @@ export interface SessionStorage {
 
 export class DurableSession implements SessionPersistence {
   readonly sessionNumber: number;
-  readonly received: ReceivedState;
   readonly interruptedStamp: StoredSession['interruptedStamp'];
   expirySeconds: number;
   will: StoredWill | undefined;
+  /** Whether a periodic flush lists this session. Only connected-sessions.ts changes it. */
+  awaitsFlush = false;
   readonly #session: Session;
   readonly #owner: StoredSession['owner'];
   readonly #wasPrepared: boolean | undefined;
@@ -68,9 +69,9 @@ export class DurableSession implements SessionPersistence {
   readonly #chunks: SubscriptionChunks;
   readonly #storage: SessionStorage;
   readonly #host: SessionHost;
-  /** Log positions of in-flight messages, by packet ID. */
-  readonly #positions = new LazyMap<number, SentPosition>();
-  #heldPackets: Buffer[] = [];
+  /** This map and the held packets are undefined instead of empty. */
+  #positions: Map<number, SentPosition> | undefined;
+  #heldPackets: Buffer[] | undefined;
   #heldBytes = 0;
   /** The next write must include all cursors; see cursor-changes.ts. */
   #writeAllCursors = false;
@@ -81,7 +82,7 @@ export class DurableSession implements SessionPersistence {
   #receivedChanged = false;
   #isFlushScheduled = false;
   #isWriting = false;
-  #pendingWrite: Promise<unknown> = Promise.resolve();
+  #pendingWrite: Promise<unknown> | undefined;
   #isWritingBase = false;
   /** Subscription changes that have been taken but not stored. The final write includes them, to match its cursors. */
   #unstoredChunks: SessionChanges['subscriptions'];
@@ -121,23 +122,26 @@ export class DurableSession implements SessionPersistence {
     this.expirySeconds = stored.session.expirySeconds;
     this.will = stored.session.will;
     this.interruptedStamp = stored.session.interruptedStamp;
-    this.received = storage.received;
     session.replayEnds = stored.delivery.replayEnds && byTopicPartition(stored.delivery.replayEnds);
-    this.#storedStarts = stored.subscriptions.flatMap(({ starts }) => starts);
+    this.#storedStarts = sharedIfEmpty(stored.subscriptions.flatMap(({ starts }) => starts));
     for (const sent of stored.delivery.inFlight) {
       const { packetId, topicId, partition, offset, retain, wantsReceipt, commandSends } = sent;
-      this.#positions.set(packetId, { topicId, partition, offset, retain, wantsReceipt, commandSends });
+      this.#setPosition(packetId, { topicId, partition, offset, retain, wantsReceipt, commandSends });
     }
   }
 
+  get received(): ReceivedState {
+    return this.#storage.received;
+  }
+
   /** The write in flight. Await it before deleting the session, so that the index lists all of its records. */
-  get pendingWrite(): Promise<unknown> {
+  get pendingWrite(): Promise<unknown> | undefined {
     return this.#pendingWrite;
   }
 
   /** Whether packets are waiting for a state write. If so, later packets must also be held, to preserve order. */
   get isHolding(): boolean {
-    return this.#heldPackets.length > 0;
+    return this.#heldPackets !== undefined;
   }
 
   /** Whether the client's messages wait for a state write. */
@@ -157,7 +161,7 @@ export class DurableSession implements SessionPersistence {
 
   /** Log positions of in-flight messages, by packet ID. */
   get sentPositions(): ReadonlyMap<number, SentPosition> {
-    return this.#positions.view;
+    return this.#positions ?? NO_ENTRIES;
   }
 
   get heldBytes(): number {
@@ -167,6 +171,7 @@ export class DurableSession implements SessionPersistence {
   /** Sends the packet once all changes so far are on disk. */
   hold(packet: Buffer, payload?: Buffer): void {
     const wasHolding = this.isHolding;
+    this.#heldPackets ??= [];
     this.#heldPackets.push(packet);
     // A large payload is held by reference, and always released together with the start of its packet.
     if (payload !== undefined) this.#heldPackets.push(payload);
@@ -180,9 +185,14 @@ export class DurableSession implements SessionPersistence {
     const { topicId, partition } = origin.source;
     const { sourceOffset: offset, logSource, commandSends } = origin;
     const wantsReceipt = this.#session.receipts?.expects(packetId);
-    this.#positions.set(packetId, { topicId, partition, offset, retain, wantsReceipt, commandSends });
+    this.#setPosition(packetId, { topicId, partition, offset, retain, wantsReceipt, commandSends });
     if (logSource !== undefined) this.#cursors.markMoved(logSource);
     this.#markDirty();
+  }
+
+  #setPosition(packetId: number, position: SentPosition): void {
+    this.#positions ??= new Map();
+    this.#positions.set(packetId, position);
   }
 
   /** Records that an in-flight QoS 2 message has received PUBREC and now awaits PUBCOMP. */
@@ -192,12 +202,12 @@ export class DurableSession implements SessionPersistence {
 
   /** Records that an in-flight command must not be repeated after a clean start. */
   recordOvertaken(packetId: number): void {
-    this.#positions.set(packetId, { ...this.#positions.get(packetId)!, commandSends: OVERTAKEN });
+    this.#setPosition(packetId, { ...this.sentPositions.get(packetId)!, commandSends: OVERTAKEN });
     this.#markDirty();
   }
 
   recordCompleted(packetId: number): void {
-    this.#positions.delete(packetId);
+    if (this.#positions?.delete(packetId) && this.#positions.size === 0) this.#positions = undefined;
     this.#markDirty();
   }
 
@@ -289,7 +299,7 @@ export class DurableSession implements SessionPersistence {
     const hasWork = this.#deliveryChanged || this.#receivedChanged || this.isHolding || this.#waiters;
     if (this.#isWriting || this.#closed || !hasWork) return;
     this.#isWriting = true;
-    const heldCount = this.#heldPackets.length;
+    const heldCount = this.#heldPackets?.length ?? 0;
     const waiterCount = this.#waiters?.length ?? 0;
     const changes = this.#takeChanges(undefined);
     this.#isWritingBase = changes.base !== undefined;
@@ -304,6 +314,7 @@ export class DurableSession implements SessionPersistence {
     const written = this.#storage.write(changes);
     this.#pendingWrite = written;
     const failure = await written;
+    this.#pendingWrite = undefined;
     if (failure === undefined) this.#unstoredChunks = undefined;
     if (failure === undefined && changes.delivery) this.#storedOwed = changes.delivery.notes?.moreOwedTopics;
     if (failure === undefined && changes.ended?.length === 0) this.#hasEndedRecord = false;
@@ -343,7 +354,7 @@ export class DurableSession implements SessionPersistence {
   close(disconnectedAtMs: number): SessionChanges {
     assert(!this.#closed, 'a session is closed once');
     this.#closed = true;
-    this.#heldPackets = [];
+    this.#heldPackets = undefined;
     this.#wakeWaiters(Number.POSITIVE_INFINITY);
     // The base snapshot being written may fail, so the final write must not depend on it.
     if (this.#isWritingBase) this.#cursors.invalidateBase();
@@ -440,13 +451,13 @@ export class DurableSession implements SessionPersistence {
     this.#deliveryChanged = false;
     const inFlight: StoredInFlight[] = [];
     for (const [packetId, awaited] of this.#session.inFlight.awaited()) {
-      const position = this.#positions.get(packetId);
+      const position = this.sentPositions.get(packetId);
       if (position === undefined) continue;
       // A spread is several times slower, and a write can have a thousand of these.
       const { topicId, partition, offset, retain, wantsReceipt, commandSends } = position;
       inFlight.push({ packetId, awaited, topicId, partition, offset, retain, wantsReceipt, commandSends });
     }
-    const waiting = this.#session.commands?.held?.toStored() ?? [];
+    const waiting = this.#session.commands?.held?.toStored() ?? NO_ITEMS;
     const held = this.#isQueueOnly ? [...unacknowledgedCommands(inFlight), ...waiting] : waiting;
     const notes = this.#session.commands?.notes();
     this.#hasHeldRecord ||= !isEmptyHeldRecord({ held, notes });
@@ -488,9 +499,9 @@ export class DurableSession implements SessionPersistence {
 
   #sendHeldPackets(count: number): void {
     if (count === 0) return;
-    const packets = this.#heldPackets.slice(0, count);
-    this.#heldPackets = this.#heldPackets.slice(count);
-    for (const packet of packets) {
+    const held = this.#heldPackets!;
+    this.#heldPackets = held.length > count ? held.splice(count) : undefined;
+    for (const packet of held) {
       this.#heldBytes -= packet.length;
       this.#session.release(packet);
     }

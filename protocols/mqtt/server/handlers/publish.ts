@@ -427,7 +427,7 @@ function publishAttributes(
   messageProperties?: Parameters<typeof encodeAttributes>[1],
 ): Uint8Array {
   const { qos, retain, packetId, schemaId, chosenMs, receivedAtMs } = publish;
-  const sessionNumber = session.durable?.received.nextNumber;
+  const sessionNumber = qos === 2 ? session.durable?.received.nextNumber : undefined;
   const { clientIdBytes: clientId, owner } = session;
   const fields = {
     topic: route.key,

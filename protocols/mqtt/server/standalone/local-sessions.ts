@@ -7,26 +7,17 @@ import { KeyedMutex } from '../../../../storage/base/keyed-mutex.ts';
 import { withDeadline } from '../../../../storage/base/timeout.ts';
 import { isDeleted } from '../../../access/principals.ts';
 import type { AppendRejected, Cancellation, Hub } from '../../../port/index.ts';
-import { isRetriableAppend } from '../../../writes/error-classes.ts';
 import { cancelMessages, hasQueue } from '../../delivery/durable/cancel-messages.ts';
 import { ConnectedSessions } from '../../delivery/durable/connected-sessions.ts';
 import type { DurableSession } from '../../delivery/durable/durable-session.ts';
 import type { EndReason } from '../../delivery/durable/ended-sessions.ts';
-import { restoreSession } from '../../delivery/durable/restore-session.ts';
-import { disconnectedByAdmin, MqttError, unavailableError } from '../../errors.ts';
+import { disconnectedByAdmin, unavailableError } from '../../errors.ts';
 import { keepsCommands } from '../../fleet/commands/command-filters.ts';
-import { userOf } from '../../fleet/devices/departure.ts';
-import { REASON, REASON_BY_ERROR } from '../../reason-codes.ts';
 import type { Session } from '../../sessions/live/session.ts';
 import type { IndexEntry, SessionSummary } from '../../sessions/persistence/session-index.ts';
 import { SessionLimits } from '../../sessions/persistence/session-limits.ts';
 import { checkOwner, checkStandIn, inheritsSession } from '../../sessions/persistence/session-owner.ts';
-import {
-  connectedSession,
-  isWillDelayed,
-  planConnect,
-  resumingQueue,
-} from '../../sessions/persistence/session-rules.ts';
+import { connectedSession, planConnect, resumingQueue } from '../../sessions/persistence/session-rules.ts';
 import type {
   SessionChanges,
   SessionContents,
@@ -43,18 +34,11 @@ import {
   type StoredSession,
   withoutBitmap,
 } from '../../sessions/state-records/session-records.ts';
-import type {
-  Attachment,
-  ClientIdUse,
-  ConnectRequest,
-  Grant,
-  Sessions,
-  SessionsOptions,
-} from '../sessions.ts';
+import type { ClientIdUse, ConnectRequest, Grant, Sessions, SessionsOptions } from '../sessions.ts';
 import type { WillContext } from '../system/will.ts';
+import { LocalAttachment, type LocalAttachmentHost } from './local-attachment.ts';
 import { Qos2Recovery } from './qos2-recovery.ts';
-import { ReceivedPublishes } from './received-publishes.ts';
-import { type ReleaseWill, Wills } from './wills.ts';
+import { Wills } from './wills.ts';
 import { WriteRetries } from './write-retries.ts';
 
 const RETRY_DELAY_MS = 10_000;
@@ -90,6 +74,7 @@ export class LocalSessions implements Sessions {
   /** The records of offline sessions whose write failed. They take precedence over the stored ones. */
   readonly #unstored = new Map<string, UnstoredRecords>();
   readonly #retries: WriteRetries;
+  readonly #attachmentHost: LocalAttachmentHost;
 
   private constructor(store: SessionStore, wills: Wills, options: SessionsOptions) {
     const { hub, clients } = options;
@@ -106,6 +91,15 @@ export class LocalSessions implements Sessions {
       onDue: (clientId) => this.#onTimer(clientId),
     });
     this.#qos2Recovery = new Qos2Recovery({ hub, store, checkpoint: () => this.#checkpointReceived() });
+    this.#attachmentHost = {
+      options,
+      store,
+      wills,
+      connectedSessions: this.#connectedSessions,
+      qos2Recovery: this.#qos2Recovery,
+      detach: (...ended) => this.#detach(...ended),
+      scheduleTimer: (clientId) => this.#timers.schedule(clientId),
+    };
   }
 
   /** Loads the stored sessions and runs crash recovery. */
@@ -158,7 +152,9 @@ export class LocalSessions implements Sessions {
     if (!needsState && !isBusy && !request.isStandIn && !hasQueue(this.store, clientId)) {
       this.#takeOver(request);
       if (!this.wills.isDue(clientId))
-        return request.checkConnack() ? { attachment: this.#attach(request), isResumed: false } : undefined;
+        return request.checkConnack()
+          ? { attachment: new LocalAttachment(this.#attachmentHost, request), isResumed: false }
+          : undefined;
     }
     return new Promise((resolve, reject) => {
       this.#operations
@@ -316,7 +312,11 @@ export class LocalSessions implements Sessions {
     if (wills.isDue(clientId) && client.isAwaitingConnect) await wills.supersede(clientId);
     const isResumed = resumed !== undefined && !isQueue(resumed.session);
     await new Promise<void>((onClaimed) =>
-      grant({ attachment: this.#attach(request, releaseWill, onClaimed), records, isResumed }),
+      grant({
+        attachment: new LocalAttachment(this.#attachmentHost, request, releaseWill, onClaimed),
+        records,
+        isResumed,
+      }),
     );
     if (client.session !== undefined || records === undefined) return;
     const disconnectedAtMs = this.#hub.clock.now();
@@ -394,65 +394,6 @@ export class LocalSessions implements Sessions {
     if (!isNew) return { ...resumed, session };
     this.#qos2Recovery.sessionEnded(clientId);
     return { ...(resumed ?? EMPTY_RECORDS), session, received: EMPTY_RECORDS.received };
-  }
-
-  /** @param releaseWill set if the will is stored apart from a persistent session */
-  #attach(
-    { client, clientId, principal, protocol, will }: ConnectRequest,
-    releaseWill?: ReleaseWill,
-    onClaimed?: () => void,
-  ): Attachment {
-    const { devices } = this.#options;
-    let durable: DurableSession | undefined;
-    return {
-      restore: (session, records) => {
-        onClaimed?.();
-        onClaimed = undefined;
-        if (!principal.inProcess) {
-          const { remoteAddress: address, listener } = client;
-          const connectedAtMs = session.connectInfo?.atMs;
-          devices.connected(clientId, {
-            user: userOf(principal),
-            address,
-            listener,
-            protocol,
-            nodeId: undefined,
-            connectedAtMs,
-          });
-        }
-        if (records === undefined) return;
-        const storage = {
-          connectedSessions: this.#connectedSessions,
-          received: new ReceivedPublishes(
-            records.received,
-            records.session.sessionNumber,
-            this.#qos2Recovery,
-          ),
-          write: (changes: SessionChanges) => this.store.write(clientId, changes),
-          onWriteError: ({ refused, message }: AppendRejected) =>
-            client.fail(
-              new MqttError(
-                'unstorable',
-                isRetriableAppend(refused) ? REASON.SERVER_BUSY : REASON_BY_ERROR[refused],
-                message,
-              ),
-            ),
-        };
-        durable = restoreSession(session, records, storage, this.#options);
-      },
-      release: (keepsWill, publishes, departure) => {
-        onClaimed?.();
-        if (departure !== undefined) devices.disconnected(clientId, departure);
-        const kept = keepsWill ? will : undefined;
-        const isDelayed = kept !== undefined && isWillDelayed(kept, durable?.expirySeconds ?? 0);
-        const willWrite = kept && !isDelayed ? this.wills.publish(clientId, kept) : undefined;
-        releaseWill?.(willWrite);
-        // An expired session that could not be deleted has no timer while its client ID is in use.
-        if (durable === undefined) return this.#timers.schedule(clientId);
-        if (!isDelayed) durable.will = undefined;
-        this.#detach(client.session!, durable, publishes, willWrite);
-      },
-    };
   }
 
   /** Stores a session's final state, or deletes it if its expiry interval is 0. */

@@ -158,6 +158,7 @@ export interface SessionSubscription extends Subscription<Session> {
   readonly starts: LazyMap<LogSource, number>;
 }
 
+const PACKET_BYTES_MAX = packetLength(REMAINING_LENGTH_MAX);
 const IN_FLIGHT_BYTES = 128;
 const RESUME_DELAY_MS = 2; // gives half of the in-flight window time to become free
 
@@ -261,7 +262,7 @@ export class Session implements Recipient {
     this.#counters = options.counters;
     this.#outcomes = options.outcomes;
     this.#inflightMax = options.forwarder === undefined ? options.inflightMax : 0;
-    this.packetBytesMax = options.packetBytesMax;
+    this.packetBytesMax = Math.min(options.packetBytesMax, PACKET_BYTES_MAX);
     this.#outputBytesMax = options.outputBytesMax;
     this.wantsReasons = options.version === 5 && options.wantsProblemInformation !== false;
     this.forwarder = options.forwarder;

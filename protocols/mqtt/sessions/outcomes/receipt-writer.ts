@@ -20,6 +20,7 @@ const RETRY_DELAY_MS = 500;
 const SETTLE_MS = 3000;
 /** The receipts of a closed connection are retried for this long, which covers a failover. */
 const LINGER_MS = 60_000;
+const ALL_WRITTEN = Promise.resolve(true);
 
 export interface ReceiptRequest {
   readonly id: string;
@@ -56,6 +57,8 @@ export interface ReceiptClient {
   readonly clientId: string;
   readonly principal: Principal;
   readonly owner: Owner;
+  /** A writer removes itself when it has no work left. */
+  receipts?: ReceiptWriter | undefined;
   /** Called when {@link ReceiptWriter.isBlocked} may have become false. */
   onUnblocked(): void;
 }
@@ -71,11 +74,12 @@ export class ReceiptWriter {
   readonly #inFlight = new LazyMap<number, ReceiptRequest>();
   #nextBatch: Receipt[] | undefined;
   /** Resolves with whether every receipt so far was written. */
-  #lastWrite = Promise.resolve(true);
+  #lastWrite = ALL_WRITTEN;
   #unwrittenCount = 0;
   #hasLost = false;
   #isFull = false;
-  #giveUpAtMs = Number.POSITIVE_INFINITY;
+  /** Set by {@link close}. */
+  #giveUpAtMs: number | undefined;
 
   constructor(host: ReceiptHost, client: ReceiptClient) {
     this.#host = host;
@@ -188,6 +192,8 @@ export class ReceiptWriter {
     this.#unwrittenCount -= batch.length;
     for (const { request } of batch) this.#release(request);
     if (this.#unwrittenCount === 0) active.delete(this);
+    const isIdle = this.#unwrittenCount + this.#inFlight.size === 0 && this.#giveUpAtMs === undefined;
+    if (isIdle) this.#client.receipts = undefined;
     if (this.#isFull) {
       this.#isFull = false;
       this.#client.onUnblocked();
@@ -197,7 +203,7 @@ export class ReceiptWriter {
 
   /** Nothing limits the number of closed connections, so their receipts yield when the memory is full. */
   #retries(): boolean {
-    if (this.#giveUpAtMs === Number.POSITIVE_INFINITY) return true;
+    if (this.#giveUpAtMs === undefined) return true;
     const { hub, memory } = this.#host;
     return hub.clock.monotonic() < this.#giveUpAtMs && memory.refusal(this.#client.owner) === undefined;
   }

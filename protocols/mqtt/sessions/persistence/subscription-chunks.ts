@@ -1,6 +1,6 @@
 // Groups a session's subscriptions into small records, so that one change rewrites a few kilobytes at most.
 
-import { LazyMap } from '../../../../storage/base/lazy-map.ts';
+import { NO_ITEMS } from '../../../../storage/base/empty.ts';
 import { OWED_CHUNK, type StoredSubscription } from '../state-records/subscription-record.ts';
 
 /** A chunk is full when it reaches either limit. */
@@ -8,10 +8,9 @@ const FILTERS_MAX = 64;
 const FILTER_CHARACTERS_MAX = 8192;
 
 export class SubscriptionChunks {
-  /** The filters by chunk number. The numbers of deleted chunks are holes. */
-  readonly #chunks: (readonly string[] | undefined)[] = [undefined];
-  /** Omits the filters of chunk 0, which is the only chunk of most sessions. */
-  readonly #chunkByFilter = new LazyMap<string, number>();
+  /** The filters of chunk 0, which is the only chunk of most sessions. */
+  #first: readonly string[] = NO_ITEMS;
+  #others: { filtersByChunk: Map<number, readonly string[]>; chunkByFilter: Map<string, number> } | undefined;
   #changedChunks: Set<number> | undefined;
   /** The chunks below this number are full. */
   #fullCount = 0;
@@ -44,8 +43,9 @@ export class SubscriptionChunks {
   delete(filter: string): void {
     const chunkNumber = this.#chunkOf(filter);
     if (chunkNumber === undefined) return;
-    this.#chunkByFilter.delete(filter);
-    this.#chunks[chunkNumber] = this.#chunks[chunkNumber]?.filter((other) => other !== filter);
+    this.#others?.chunkByFilter.delete(filter);
+    const filters = this.#filtersOf(chunkNumber);
+    this.#setFilters(chunkNumber, filters.toSpliced(filters.indexOf(filter), 1));
     this.#fullCount = Math.min(this.#fullCount, chunkNumber);
     this.#markChanged(chunkNumber);
   }
@@ -58,13 +58,25 @@ export class SubscriptionChunks {
   takeChanged(): Map<number, readonly string[]> {
     const filtersByChunk = new Map<number, readonly string[]>();
     for (const chunkNumber of this.#changedChunks ?? [])
-      filtersByChunk.set(chunkNumber, this.#chunks[chunkNumber] ?? []);
+      filtersByChunk.set(chunkNumber, this.#filtersOf(chunkNumber));
     this.#changedChunks = undefined;
     return filtersByChunk;
   }
 
   #chunkOf(filter: string): number | undefined {
-    return this.#chunks[0]?.includes(filter) ? 0 : this.#chunkByFilter.get(filter);
+    return this.#first.includes(filter) ? 0 : this.#others?.chunkByFilter.get(filter);
+  }
+
+  #filtersOf(chunkNumber: number): readonly string[] {
+    return chunkNumber === 0 ? this.#first : (this.#others?.filtersByChunk.get(chunkNumber) ?? NO_ITEMS);
+  }
+
+  #setFilters(chunkNumber: number, filters: readonly string[]): void {
+    if (chunkNumber === 0) this.#first = filters;
+    else {
+      this.#others ??= { filtersByChunk: new Map(), chunkByFilter: new Map() };
+      this.#others.filtersByChunk.set(chunkNumber, filters);
+    }
   }
 
   #markChanged(chunkNumber: number): void {
@@ -74,12 +86,12 @@ export class SubscriptionChunks {
 
   #put(filter: string, chunkNumber: number): void {
     // Unlike `push`, this leaves no spare capacity.
-    this.#chunks[chunkNumber] = this.#chunks[chunkNumber]?.concat([filter]) ?? [filter];
-    if (chunkNumber > 0) this.#chunkByFilter.set(filter, chunkNumber);
+    this.#setFilters(chunkNumber, this.#filtersOf(chunkNumber).concat([filter]));
+    if (chunkNumber > 0) this.#others!.chunkByFilter.set(filter, chunkNumber);
   }
 
   #firstChunkWithSpace(): number {
-    while (isFull(this.#chunks[this.#fullCount] ?? [])) this.#fullCount++;
+    while (isFull(this.#filtersOf(this.#fullCount))) this.#fullCount++;
     // Chunk numbers must fit in two bytes, so the last chunk takes any overflow.
     return Math.min(this.#fullCount, OWED_CHUNK - 1);
   }

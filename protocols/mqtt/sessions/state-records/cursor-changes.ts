@@ -56,12 +56,12 @@ export class CursorChanges {
   readonly #session: CursorOwner;
   #baseId: string | undefined;
   #checkpoint: CheckpointReference | undefined;
-  /** Partitions with an override in the delivery record. */
-  #overrides = new Set<LogSource>();
+  /** Partitions with an override in the delivery record. Without a snapshot, every write has all cursors instead. */
+  #overrides: Set<LogSource> | undefined;
   #overridesAtRebase = 0;
   #rulesVersion: number;
   /** The time and the snapshots' `moveCount` when all cursors were last brought up to date. */
-  #updatedAtMs = Number.NEGATIVE_INFINITY;
+  #updatedAtMs: number | undefined;
   #updatedAtMove = -1;
 
   constructor(
@@ -81,14 +81,21 @@ export class CursorChanges {
 
   /** Marks a partition whose cursor must be stored, because a message was sent or skipped. */
   markMoved(source: LogSource): void {
+    if (!this.#hasSnapshot()) return;
+    this.#overrides ??= new Set();
     this.#overrides.add(source);
+  }
+
+  #hasSnapshot(): boolean {
+    return this.#baseId !== undefined || this.#checkpoint !== undefined;
   }
 
   /** Like {@link markMoved}, for the partitions of stored positions or epoch starts. */
   markPositions(positions: readonly LogPosition[]): void {
+    if (!this.#hasSnapshot()) return;
     for (const position of positions) {
       const source = this.#sources.sourceOf(isEpochStart(position) ? fromEpochStart(position) : position);
-      if (source !== undefined && !source.closed) this.#overrides.add(source);
+      if (source !== undefined && !source.closed) this.markMoved(source);
     }
   }
 
@@ -100,7 +107,7 @@ export class CursorChanges {
 
   /** Whether the last update of all cursors is outdated and positions have moved since. */
   isOlderThan(nowMs: number, ageMs: number): boolean {
-    const isOld = nowMs - this.#updatedAtMs >= ageMs || this.#rulesChanged;
+    const isOld = nowMs - (this.#updatedAtMs ?? Number.NEGATIVE_INFINITY) >= ageMs || this.#rulesChanged;
     return isOld && this.#sources.snapshots.moveCount !== this.#updatedAtMove;
   }
 
@@ -110,7 +117,7 @@ export class CursorChanges {
 
   /** Returns the change for a session without subscriptions. */
   takeUnsubscribed(): CursorChange {
-    this.#overrides.clear();
+    this.#overrides = undefined;
     this.#checkpoint = undefined;
     this.#updatedAtMove = -1;
     if (this.#baseId === undefined) return { cursors: undefined };
@@ -121,20 +128,26 @@ export class CursorChanges {
   /** @param writeAll whether to bring every cursor up to date, or only those marked by {@link markMoved}. */
   take(writeAll: boolean, nowMs: number, usesCheckpoint = false): CursorChange {
     if (writeAll || this.#needsRebase()) return this.#rebase(nowMs, usesCheckpoint);
-    return { cursors: this.#cursorPositions(this.#overrides), checkpoint: this.#checkpoint };
+    return { cursors: this.#overridePositions(), checkpoint: this.#checkpoint };
   }
 
   #rebase(nowMs: number, usesCheckpoint: boolean): CursorChange {
     const { all, snapshots, mappings, arrivals } = this.#sources;
     const { lag, subscriptions, remainders } = this.#session;
     const previousBaseId = this.#baseId;
-    this.#updatedAtMs = nowMs;
+    // V8 allocates a fraction separately.
+    this.#updatedAtMs = Math.floor(nowMs);
     this.#updatedAtMove = snapshots.moveCount;
     this.#rulesVersion = mappings.version;
     this.#checkpoint = undefined;
     if (previousBaseId === undefined && all.size <= OVERRIDES_MIN) {
-      if (this.#overrides.size > 0) this.#overrides.clear();
-      return { cursors: this.#cursorPositions(new Set(all.values())).filter(({ offset }) => offset > 0) };
+      this.#overrides = undefined;
+      const cursors: LogPosition[] = [];
+      for (const source of all.values()) {
+        const offset = source.closed ? 0 : sessionCursor(this.#session, source);
+        if (offset > 0) cursors.push(toLogPosition(source, offset));
+      }
+      return { cursors };
     }
     const divergent = [...(lag?.divergentSources() ?? [])];
     // No one stamp separates the passed records of a lagging session from its queue.
@@ -147,9 +160,9 @@ export class CursorChanges {
     const homes = usesCheckpoint ? this.#sources.homesOf(subscriptions.keys()) : [];
     const overrides = new Set([...moved, ...divergent, ...homes]);
     // A set that is kept reaches V8's old generation, and a device's is usually the same each time.
-    if (!hasSameItems(overrides, this.#overrides)) this.#overrides = overrides;
-    this.#overridesAtRebase = this.#overrides.size;
-    const cursors = this.#cursorPositions(this.#overrides);
+    if (!this.#overrides || !hasSameItems(overrides, this.#overrides)) this.#overrides = overrides;
+    this.#overridesAtRebase = overrides.size;
+    const cursors = this.#overridePositions();
     this.#baseId = usesCheckpoint ? undefined : snapshot.id;
     if (!usesCheckpoint) return snapshot.id === previousBaseId ? { cursors } : { base: snapshot, cursors };
     const earlierStamp = isLive ? undefined : this.#session.passedStamp;
@@ -163,19 +176,18 @@ export class CursorChanges {
   }
 
   #needsRebase(): boolean {
-    const hasSnapshot = this.#baseId !== undefined || this.#checkpoint !== undefined;
-    if (!hasSnapshot || this.#baseId === UNKNOWN_BASE_ID || this.#rulesChanged) return true;
+    if (!this.#hasSnapshot() || this.#baseId === UNKNOWN_BASE_ID || this.#rulesChanged) return true;
     // The count must have doubled, or a session that lags in every partition would write a new base every time.
     return (
-      this.#overrides.size >
+      (this.#overrides?.size ?? 0) >
       Math.max(OVERRIDES_MIN, this.#sources.all.size * OVERRIDES_FRACTION, this.#overridesAtRebase * 2)
     );
   }
 
-  #cursorPositions(sources: Set<LogSource>): LogPosition[] {
+  #overridePositions(): LogPosition[] {
     const positions: LogPosition[] = [];
-    for (const source of sources) {
-      if (source.closed) sources.delete(source);
+    for (const source of this.#overrides ?? []) {
+      if (source.closed) this.#overrides!.delete(source);
       else positions.push(toLogPosition(source, sessionCursor(this.#session, source)));
     }
     return positions;

@@ -1,7 +1,9 @@
 // The inbound QoS 2 state of a session in a cluster, where a record's offset is unknown until it commits. Each record
 // carries a publish number instead. The stored state names the first number whose outcome it lacks and the partitions
 // that may hold such records, so that the coordinator can complete it (publish-scanner.ts).
+
 import { assert } from '../../../../../storage/base/assert.ts';
+import { LazyMap } from '../../../../../storage/base/lazy-map.ts';
 import type { Partition } from '../../../../port/index.ts';
 import { LISTED_EXCHANGES_MAX, type ReceivedState } from '../../../sessions/persistence/received-state.ts';
 import type { LogPosition } from '../../../sessions/state-records/log-positions.ts';
@@ -29,13 +31,13 @@ export interface PublishGate {
 export class NumberedPublishes implements ReceivedState {
   nextNumber: number;
   readonly #gate: PublishGate;
-  readonly #stored = new Map<number, ReceivedPublish>();
+  readonly #stored = new LazyMap<number, ReceivedPublish>();
   /** See {@link LISTED_EXCHANGES_MAX}. */
   #unlisted: PacketIdSet | undefined;
   /** By packet ID, in publish order. Publishes whose outcome is uncertain stay here. */
-  readonly #pending = new Map<number, PendingPublish>();
+  readonly #pending = new LazyMap<number, PendingPublish>();
   /** The partitions to which the session may append. `opening` ones are not yet in the stored state. */
-  readonly #partitions = new Map<Partition, 'opening' | 'used' | 'idle'>();
+  readonly #partitions = new LazyMap<Partition, 'opening' | 'used' | 'idle'>();
 
   /** @param firstNumber random, so that a scan does not select the records of earlier connections */
   constructor({ publishes }: StoredReceived, firstNumber: number, gate: PublishGate) {
