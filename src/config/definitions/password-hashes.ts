@@ -4,7 +4,6 @@
 //   $6$<salt>$<digest>                                          Mosquitto: SHA-512 of password and salt
 //   $7$<iterations>$<salt>$<digest>                             Mosquitto: PBKDF2-HMAC-SHA-512
 import type { ScramMechanism } from '../../../protocols/port/index.ts';
-import { Slabs } from '../../../storage/base/slabs.ts';
 
 export interface ScramHash {
   readonly kind: ScramMechanism;
@@ -39,10 +38,20 @@ export const HASH_RULE =
 const TEXT_LENGTH_MAX = 2048;
 const MOSQUITTO_DIGEST_BYTES = 64;
 
-/** Returns undefined if the text is malformed. SHA-256, which is cheaper to verify, comes first. */
+/** The text of each hash. SHA-256, which is cheaper to verify, comes first. */
+export function splitHashes(text: string): string[] {
+  return text.startsWith('$') ? [text] : text.split(',').sort();
+}
+
+/** Returns undefined if the text of a single hash is malformed. */
+export function parseHash(text: string): PasswordHash | undefined {
+  return text.startsWith('$') ? parseMosquitto(text) : parseScram(text);
+}
+
+/** Returns undefined if the text is malformed. The order is that of {@link splitHashes}. */
 export function parseHashes(text: string): PasswordHash[] | undefined {
   if (text.length > TEXT_LENGTH_MAX) return undefined;
-  const hashes = text.startsWith('$') ? [parseMosquitto(text)] : text.split(',').sort().map(parseScram);
+  const hashes = text.startsWith('$') ? [parseMosquitto(text)] : splitHashes(text).map(parseScram);
   if (!hashes.every((hash) => hash !== undefined)) return undefined;
   return new Set(hashes.map(({ kind }) => kind)).size === hashes.length ? hashes : undefined;
 }
@@ -59,19 +68,12 @@ export function decodeBase64(text: string | undefined): Buffer | undefined {
   return bytes.toString('base64') === text ? bytes : undefined;
 }
 
-const hashSlabs = new Slabs();
-
-function decodeToKeep(text: string): Buffer | undefined {
-  const bytes = decodeBase64(text);
-  return bytes && hashSlabs.keep(bytes);
-}
-
 function parseScram(text: string): ScramHash | undefined {
   const match = /^SCRAM-SHA-(256|512)\$([1-9]\d*):([^$:]+)\$([^$:]+):([^$:]+)$/.exec(text);
   if (match === null) return undefined;
   const kind = match[1] === '256' ? 'scram-sha-256' : 'scram-sha-512';
   const iterations = Number(match[2]);
-  const [salt, storedKey, serverKey] = match.slice(3).map(decodeToKeep);
+  const [salt, storedKey, serverKey] = match.slice(3).map(decodeBase64);
   const { bytes } = SCRAM_DIGESTS[kind];
   if (iterations < SCRAM_ITERATIONS_MIN || iterations > ITERATIONS_MAX) return undefined;
   if (salt === undefined || salt.length > SALT_BYTES_MAX) return undefined;
@@ -83,7 +85,7 @@ function parseMosquitto(text: string): MosquittoHash | undefined {
   const match = /^\$(?:6|7\$([1-9]\d*))\$([^$]+)\$([^$]+)$/.exec(text);
   if (match === null) return undefined;
   const iterations = match[1] === undefined ? undefined : Number(match[1]);
-  const [salt, digest] = match.slice(2).map(decodeToKeep);
+  const [salt, digest] = match.slice(2).map(decodeBase64);
   if (salt === undefined || digest?.length !== MOSQUITTO_DIGEST_BYTES) return undefined;
   return (iterations ?? 0) > ITERATIONS_MAX ? undefined : { kind: 'mosquitto', iterations, salt, digest };
 }

@@ -11,36 +11,15 @@ export const BURST_MS = 1000;
 /** A device uploads its backlog at once, and may then leave. The amount that it can write in a day hardly changes. */
 export const DEVICE_BURST_MS = 10 * 60_000;
 
-export class Budget {
-  readonly rate: number;
-  readonly burstMs: number;
+export class Budget extends TokenBucket {
   /** Set when {@link Budgets} drops or replaces this budget. Callers that cached it must look it up again. */
   isEvicted = false;
-  readonly #bucket: TokenBucket;
-  #fullAtMs = 0;
-
-  constructor(rate: number, nowMs: number, burstMs: number) {
-    this.rate = rate;
-    this.burstMs = burstMs;
-    this.#bucket = new TokenBucket(rate, nowMs, burstMs);
-    this.#fullAtMs = nowMs;
-  }
-
-  delayMs(nowMs: number): number {
-    return this.#bucket.waitMs(nowMs);
-  }
 
   charge(amount: number, nowMs: number): void {
     // waitMs() refills the bucket. Refilling after spending would credit the preceding idle time beyond the burst
     // limit.
-    this.#bucket.waitMs(nowMs);
-    this.#bucket.spend(amount);
-    this.#fullAtMs = nowMs + this.#bucket.fillMs;
-  }
-
-  /** Whether the bucket has refilled completely. It then behaves like a new one, so it can be evicted. */
-  isFull(nowMs: number): boolean {
-    return nowMs >= this.#fullAtMs;
+    this.waitMs(nowMs);
+    this.spend(amount);
   }
 }
 
@@ -69,7 +48,7 @@ export class Budgets {
     if (!fits) this.overflows++;
     const id = fits ? groupId : `overflow ${burstMs} ${quotaId}`;
     const known = this.#budgets.get(id);
-    if (known?.rate === rate && known.burstMs === burstMs) return known;
+    if (known?.perSecond === rate && known.burstMs === burstMs) return known;
     if (known !== undefined) known.isEvicted = true;
     const budget = new Budget(rate, nowMs, burstMs);
     this.#budgets.set(id, budget);

@@ -29,8 +29,10 @@ export class Meter implements QuotaMeter {
   /** Prefix of the budget IDs. */
   readonly #account: string;
   readonly #customer: string | undefined;
-  /** The client's token bucket for each kind of rate, or null if no quota limits that rate. */
-  readonly #budgets = new Map<QuotaKey, Budget | null>();
+  /** Null if no quota limits the rate, and undefined until it is resolved. A map would take twice this object's memory. */
+  #producerBytes: Budget | null | undefined;
+  #producerMessages: Budget | null | undefined;
+  #consumerBytes: Budget | null | undefined;
   #version = -1;
 
   constructor(source: MeterSource, user: string, clientId: string, account = '', customer?: string) {
@@ -52,7 +54,7 @@ export class Meter implements QuotaMeter {
   }
 
   rate(key: QuotaKey): number {
-    return this.#budget(key)?.rate ?? Number.POSITIVE_INFINITY;
+    return this.#budget(key)?.perSecond ?? Number.POSITIVE_INFINITY;
   }
 
   charge(key: QuotaKey, amount: number): void {
@@ -65,7 +67,7 @@ export class Meter implements QuotaMeter {
       const budget = this.#budget(key);
       if (budget === null) continue;
       const nowMs = this.#source.clock.monotonic();
-      const delayMs = budget.delayMs(nowMs);
+      const delayMs = budget.waitMs(nowMs);
       if (delayMs === 0) continue;
       if (key !== 'consumer_byte_rate' && this.#account === '')
         this.#source.noteThrottled(budget, this.#user, this.#clientId, key, nowMs);
@@ -80,20 +82,30 @@ export class Meter implements QuotaMeter {
   hasCredit(keys: readonly QuotaKey[]): boolean {
     return keys.every((key) => {
       const budget = this.#budget(key);
-      return budget === null || budget.delayMs(this.#source.clock.monotonic()) <= budget.burstMs;
+      return budget === null || budget.waitMs(this.#source.clock.monotonic()) <= budget.burstMs;
     });
   }
 
   #budget(key: QuotaKey): Budget | null {
     if (this.#version !== this.#source.version) {
       this.#version = this.#source.version;
-      this.#budgets.clear();
+      this.#producerBytes = this.#producerMessages = this.#consumerBytes = undefined;
     }
-    const cached = this.#budgets.get(key);
-    if (cached === null || cached?.isEvicted === false) return cached;
-    const budget = this.#resolve(key);
-    this.#budgets.set(key, budget);
-    return budget;
+    switch (key) {
+      case 'producer_byte_rate':
+        this.#producerBytes = this.#current(key, this.#producerBytes);
+        return this.#producerBytes;
+      case 'producer_message_rate':
+        this.#producerMessages = this.#current(key, this.#producerMessages);
+        return this.#producerMessages;
+      case 'consumer_byte_rate':
+        this.#consumerBytes = this.#current(key, this.#consumerBytes);
+        return this.#consumerBytes;
+    }
+  }
+
+  #current(key: QuotaKey, cached: Budget | null | undefined): Budget | null {
+    return cached === null || cached?.isEvicted === false ? cached : this.#resolve(key);
   }
 
   #resolve(key: QuotaKey): Budget | null {

@@ -21,7 +21,7 @@ export class ThrottledWriters {
 
   add(budget: Budget, user: string, clientId: string, key: QuotaKey, nowMs: number): void {
     const period = this.#periods.get(budget);
-    const endMs = nowMs + budget.delayMs(nowMs);
+    const endMs = nowMs + budget.waitMs(nowMs);
     if (period !== undefined && nowMs <= period.endMs + PAUSE_MS_MAX) period.endMs = endMs;
     else if (period !== undefined || this.#periods.size < BUDGETS_MAX)
       this.#periods.set(budget, { user, clientId, key, startMs: nowMs, endMs });
@@ -34,7 +34,7 @@ export class ThrottledWriters {
       const durationMs = Math.min(nowMs, endMs) - startMs;
       if (budget.isEvicted || nowMs > endMs + PAUSE_MS_MAX) this.#periods.delete(budget);
       else if (durationMs >= REPORTED_AFTER_MS)
-        writers.push({ user, clientId, key, rate: budget.rate, durationMs });
+        writers.push({ user, clientId, key, rate: budget.perSecond, durationMs });
     }
     return writers.sort((left, right) => right.durationMs - left.durationMs);
   }

@@ -11,6 +11,7 @@ import type {
   LoginFailure,
   MetricSink,
   Origin,
+  Principal,
   ScramExchange,
   ScramMechanism,
 } from '../../../protocols/port/index.ts';
@@ -24,6 +25,7 @@ import type { UserGenerations } from './generations.ts';
 import { hashToken } from './hashing.ts';
 import { findSigningKeys, verifyJwt } from './jwt.ts';
 import type { JwtKeys } from './jwt-keys.ts';
+import { AcceptedLogin, type Proof } from './login.ts';
 import { PasswordChecker, type PasswordCheckerParts } from './password-checker.ts';
 import { type Challenge, createChallenge, parseClientFirst, verifyClientFinal } from './scram.ts';
 
@@ -81,7 +83,7 @@ export class HubAuthenticator implements Authenticator {
     const matched = await this.#passwords.check(origin, user, password, signal);
     if (matched === 'busy') return this.#busy('plain');
     if (matched === undefined) return this.#rejectPassword(origin, 'plain', user);
-    return this.#acceptPassword(origin, 'plain', user, matched);
+    return this.#accept(origin, 'plain', user, matched);
   }
 
   scram(origin: Origin, mechanism: ScramMechanism, signal?: AbortSignal): ScramExchange {
@@ -143,10 +145,14 @@ export class HubAuthenticator implements Authenticator {
   }
 
   certificate(origin: Origin, name: string, subject?: string): Login | LoginFailure {
-    const login = this.#accept(origin, 'mtls', name, this.#untilDeleted(name));
-    return login.failed || !subject
-      ? login
-      : { ...login, principal: extendPrincipal(login.principal, { subject }) };
+    return this.#accept(
+      origin,
+      'mtls',
+      name,
+      this.#untilDeleted(name),
+      undefined,
+      subject ? { subject } : undefined,
+    );
   }
 
   lastRejected(): Origin | undefined {
@@ -194,10 +200,9 @@ export class HubAuthenticator implements Authenticator {
       loginService() === service &&
       !directory.users.has(name) &&
       [generation, 0].includes(generations.of(name));
-    const login = this.#accept(origin, 'http', name, isCurrent, permit.expiresAtMs);
-    return login.failed
-      ? login
-      : { ...login, principal: extendPrincipal(login.principal, { loginRules: permit.loginRules }) };
+    return this.#accept(origin, 'http', name, isCurrent, permit.expiresAtMs, {
+      loginRules: permit.loginRules,
+    });
   }
 
   /** A local user's name is never sent to the login service, even if the user has no password. */
@@ -214,7 +219,7 @@ export class HubAuthenticator implements Authenticator {
     // The decoy credential is computed for known users too, so that timing does not reveal whether a user exists.
     const decoy = this.#parts.factory.decoy(first.user, mechanism);
     const known = this.#credentialsOf(first.user).filter(isScram);
-    const [credential = decoy, ...others] = known.filter(({ parameters }) => parameters.kind === mechanism);
+    const [credential = decoy, ...others] = known.filter(({ kind }) => kind === mechanism);
     const nonce = randomBytes(NONCE_BYTES).toString('hex');
     return {
       credentials: [credential, ...others],
@@ -229,7 +234,7 @@ export class HubAuthenticator implements Authenticator {
     signal: AbortSignal | undefined,
   ): ReturnType<ScramExchange['step']> {
     const { user } = challenge;
-    const mechanism = credentials[0]!.parameters.kind;
+    const mechanism = credentials[0]!.kind;
     const proven = await this.#parts.queue.attempt({
       address: origin.remoteAddress,
       user,
@@ -245,28 +250,8 @@ export class HubAuthenticator implements Authenticator {
     });
     if (proven === 'busy') return this.#busy(mechanism);
     if (proven === undefined) return this.#rejectPassword(origin, mechanism, user);
-    const login = this.#acceptPassword(origin, mechanism, user, proven.credential);
+    const login = this.#accept(origin, mechanism, user, proven.credential);
     return login.failed === undefined ? { reply: proven.reply, login } : login;
-  }
-
-  /** The closure lasts as long as the connection, so it must not share a scope with the password. */
-  #acceptPassword(
-    origin: Origin,
-    mechanism: Mechanism,
-    user: string,
-    credential: Credential,
-  ): Login | LoginFailure {
-    const { passwordChanges } = this.#parts;
-    const login = this.#accept(origin, mechanism, user, () =>
-      passwordChanges
-        .validPasswords(user)
-        .some((hashes) => (mechanism === 'plain' ? hashes[0] === credential : hashes.includes(credential))),
-    );
-    if (login.failed !== undefined || !passwordChanges.isNew(user, credential)) return login;
-    if (origin.reportsAcceptance)
-      return { ...login, onAccepted: () => passwordChanges.onUse(user, credential) };
-    passwordChanges.onUse(user, credential);
-    return login;
   }
 
   #hasPassword(user: string): boolean {
@@ -292,30 +277,27 @@ export class HubAuthenticator implements Authenticator {
     origin: Origin,
     mechanism: Mechanism,
     name: string,
-    isCurrent: () => boolean,
+    proof: Proof,
     expiresAtMs?: number,
+    fields?: Partial<Principal>,
   ): Login | LoginFailure {
-    const { clock, audit, generations } = this.#parts;
-    const isExpired = (): boolean => expiresAtMs !== undefined && systemTimeMs(clock) >= expiresAtMs;
+    const { clock, audit } = this.#parts;
     const isNameless = mechanism === 'http' && name === ANONYMOUS;
     if (!isNameless && userNameProblem(name) !== undefined)
       return this.#reject(origin, mechanism, 'invalid-name');
     if (this.#parts.directory.devices.removed.has(name))
       return this.#reject(origin, mechanism, 'removed', name);
-    if (isExpired()) return this.#reject(origin, mechanism, 'expired', name);
+    const user = { name, listener: origin.listener, remoteAddress: origin.remoteAddress };
+    const principal = fields === undefined ? user : extendPrincipal(user, fields);
+    const login = new AcceptedLogin(this.#parts, principal, mechanism, proof, expiresAtMs);
+    if (login.isExpired) return this.#reject(origin, mechanism, 'expired', name);
     // The credential may have changed during the verification.
-    if (!isCurrent()) return this.#reject(origin, mechanism, 'revoked', name);
-    const generation = generations.of(name);
-    if (!Number.isFinite(generation)) return this.#busy(mechanism);
-    const principal = { name, listener: origin.listener, remoteAddress: origin.remoteAddress };
+    if (!login.isCurrent) return this.#reject(origin, mechanism, 'revoked', name);
+    if (!Number.isFinite(login.generation)) return this.#busy(mechanism);
     this.#count(mechanism, 'accepted');
-    audit.loggedIn(principal, mechanism, clock.monotonic());
-    return {
-      principal,
-      mechanism,
-      expiresAtMs,
-      isValid: () => !isExpired() && isCurrent() && generations.of(name) <= generation,
-    };
+    audit.loggedIn(user, mechanism, clock.monotonic());
+    if (!origin.reportsAcceptance) login.onAccepted();
+    return login;
   }
 
   #rejectPassword(origin: Origin, mechanism: Mechanism, user: string): LoginFailure {
@@ -323,7 +305,7 @@ export class HubAuthenticator implements Authenticator {
       return this.#reject(origin, mechanism, 'removed', user);
     if (!this.#parts.directory.users.has(user)) return this.#reject(origin, mechanism, 'unknown-user');
     const hasCredential = this.#credentialsOf(user).some(
-      ({ parameters }) => mechanism === 'plain' || parameters.kind === mechanism,
+      ({ kind }) => mechanism === 'plain' || kind === mechanism,
     );
     return this.#reject(origin, mechanism, hasCredential ? 'wrong-password' : 'no-credential', user);
   }

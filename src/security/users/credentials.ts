@@ -4,27 +4,53 @@ import { createHmac, randomBytes } from 'node:crypto';
 import type { ScramMechanism } from '../../../protocols/port/index.ts';
 import { type MetaStore, StorageError } from '../../../storage/index.ts';
 import {
+  formatScramHashes,
   type PasswordHash,
+  parseHash,
   parseHashes,
   SCRAM_DIGESTS,
   SCRAM_MECHANISMS,
   type ScramHash,
+  splitHashes,
 } from '../../config/definitions/password-hashes.ts';
 import { deriveScramHash, SALT_BYTES, type ScramParameters } from './hashing.ts';
 
 const SALT_KEY_ENTRY = 'security/salt-key';
 
 export interface Credential<Hash extends PasswordHash = PasswordHash> {
+  readonly kind: Hash['kind'];
   readonly parameters: Pick<Hash, 'kind' | 'salt' | 'iterations'>;
   /** The hash or password from which this credential was made, used to detect changes. */
-  readonly source: PasswordHash | string;
+  readonly source: string;
   /** Whether the password is too random to be guessed, and its hash is fast. */
   readonly isGenerated?: boolean;
   hash(): Hash | Promise<Hash>;
 }
 
 export function isScram(credential: Credential): credential is Credential<ScramHash> {
-  return credential.parameters.kind !== 'mosquitto';
+  return credential.kind !== 'mosquitto';
+}
+
+/** Keeps only the stored text, and decodes it for each login, because a fleet has one for every device. */
+class StoredCredential<Hash extends PasswordHash> implements Credential<Hash> {
+  readonly kind: Hash['kind'];
+  readonly source: string;
+  readonly isGenerated: boolean;
+
+  /** @param text a valid hash of that kind */
+  constructor(kind: Hash['kind'], text: string, isGenerated: boolean) {
+    this.kind = kind;
+    this.source = text;
+    this.isGenerated = isGenerated;
+  }
+
+  get parameters(): Hash {
+    return this.hash();
+  }
+
+  hash(): Hash {
+    return parseHash(this.source) as Hash;
+  }
 }
 
 export class CredentialFactory {
@@ -37,12 +63,10 @@ export class CredentialFactory {
   }
 
   fromHashes(text: string, isGenerated = false): Credential[] {
-    return (parseHashes(text) ?? []).map((hash) => ({
-      parameters: hash,
-      source: hash,
-      isGenerated,
-      hash: () => hash,
-    }));
+    const texts = splitHashes(text);
+    return (parseHashes(text) ?? []).map(
+      ({ kind }, index) => new StoredCredential(kind, texts[index]!, isGenerated),
+    );
   }
 
   /** Hashes on first use, so that thousands of `[[user]]` passwords do not delay the start. */
@@ -51,8 +75,10 @@ export class CredentialFactory {
       const parameters = this.#parameters(user, kind);
       let derived: Promise<ScramHash> | undefined;
       return {
+        kind,
         parameters,
-        source: password,
+        // No hash has this prefix.
+        source: `password ${password}`,
         hash: () => (derived ??= deriveScramHash(password, parameters)),
       };
     });
@@ -65,7 +91,7 @@ export class CredentialFactory {
   decoy(user: string, kind: ScramMechanism): Credential<ScramHash> {
     const key = randomBytes(SCRAM_DIGESTS[kind].bytes);
     const hash = { ...this.#parameters(user, kind), storedKey: key, serverKey: key };
-    return { parameters: hash, source: hash, hash: () => hash };
+    return new StoredCredential<ScramHash>(kind, formatScramHashes([hash]), false);
   }
 
   #parameters(user: string, kind: ScramMechanism): ScramParameters {

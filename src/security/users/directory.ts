@@ -7,12 +7,12 @@ import type { StoredMap } from '../../hub/stored-map.ts';
 import type { Roles } from '../service.ts';
 import type { Credential, CredentialFactory } from './credentials.ts';
 import { DeviceMarkIndex } from './devices/marks.ts';
-import type { StoredToken, StoredUser } from './stored-user.ts';
+import { NO_TOKENS, type StoredToken, type StoredUser } from './stored-user.ts';
 
 export interface User {
   readonly name: string;
   /** Stays the same when the user is modified, but changes if the user is deleted and created again. */
-  readonly identity: symbol;
+  readonly identity: number;
   readonly source: 'file' | 'runtime';
   readonly role: Role | undefined;
   /**
@@ -117,14 +117,15 @@ export class UserDirectory implements Roles {
       declared?.password === undefined
         ? this.#factory.fromHashes(definition.passwordHash ?? '', stored?.isGenerated)
         : this.#factory.fromPassword(name, declared.password);
-    if (current[1] !== undefined && current[1].parameters.kind === stored?.lastMechanism) current.reverse();
+    if (current[1] !== undefined && current[1].kind === stored?.lastMechanism) current.reverse();
     const known = [...(previous?.credentials ?? []), ...(previous?.next?.credentials ?? [])];
     const reuse = (credential: Credential) =>
       known.find((old) => isSameCredential(old, credential)) ?? credential;
+    const version = ++this.#version;
     return {
       name,
-      identity: previous?.identity ?? Symbol(name),
-      version: ++this.#version,
+      identity: previous?.identity ?? version,
+      version,
       source,
       role: definition.role,
       credentials: current.map(reuse),
@@ -134,11 +135,11 @@ export class UserDirectory implements Roles {
           .map(reuse),
         oldUntilMs: stored.next.oldUntilMs,
       },
-      tokens: stored?.tokens ?? [],
+      tokens: stored?.tokens ?? NO_TOKENS,
     };
   }
 }
 
 function isSameCredential(left: Credential, right: Credential): boolean {
-  return left.parameters.kind === right.parameters.kind && isDeepStrictEqual(left.source, right.source);
+  return left.kind === right.kind && left.source === right.source;
 }

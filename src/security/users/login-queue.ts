@@ -157,7 +157,7 @@ export class LoginQueue {
     const key = `password ${attempt.address}`;
     if (!(await this.#addresses.acquire(key, attempt.signal))) return BUSY;
     const nowMs = this.#clock.monotonic();
-    await this.#waitUntil(nowMs + this.#guessBudget(attempt.address).delayMs(nowMs));
+    await this.#waitUntil(nowMs + this.#guessBudget(attempt.address).waitMs(nowMs));
     try {
       if (!(await this.#threads.acquire(ALL_ADDRESSES, attempt.signal))) return BUSY;
       return await this.#verify(attempt, deadlineMs).finally(() => this.#threads.release(ALL_ADDRESSES));

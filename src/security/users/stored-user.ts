@@ -24,7 +24,7 @@ const passwordFields = {
   lastMechanism: z.enum(SCRAM_MECHANISMS).optional(),
 };
 
-export const storedUserSchema = z.object({
+const storedUserSchema = z.object({
   /** An entry with source `file` holds only the API tokens of a `[[user]]`. */
   source: z.enum(['file', 'runtime']),
   role: z.enum(ROLES).optional(),
@@ -33,7 +33,7 @@ export const storedUserSchema = z.object({
   next: z.object({ ...passwordFields, oldUntilMs: z.number().optional() }).optional(),
   /** Whether a device has logged in with the password that a change gave it. */
   isUsed: z.boolean().optional(),
-  tokens: z.array(storedTokenSchema),
+  tokens: z.array(storedTokenSchema).readonly(),
   /** The highest forgotten generation at the user's creation. A restore tells it from a former user of the name by this. */
   createdAfter: z.number().optional(),
   /** Marks the user as a device. */
@@ -47,6 +47,16 @@ export const storedUserSchema = z.object({
 export type StoredToken = z.output<typeof storedTokenSchema>;
 export type StoredUser = z.output<typeof storedUserSchema>;
 export type StoredPassword = Pick<StoredUser, keyof typeof passwordFields>;
+
+/** Shared by all users without tokens. */
+export const NO_TOKENS: readonly StoredToken[] = Object.freeze([]);
+
+/** @throws if the entry is malformed */
+export function parseStoredUser(value: unknown): StoredUser {
+  const user = storedUserSchema.parse(value);
+  if (user.tokens.length === 0) user.tokens = NO_TOKENS;
+  return user;
+}
 
 /** Makes this the user's only password. */
 export function withPassword(

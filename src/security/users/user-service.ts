@@ -25,7 +25,7 @@ import { UserDirectory } from './directory.ts';
 import { UserGenerations } from './generations.ts';
 import { JwtKeys } from './jwt-keys.ts';
 import { hashingThreads, LoginQueue } from './login-queue.ts';
-import { type StoredUser, storedUserSchema } from './stored-user.ts';
+import { parseStoredUser, type StoredUser } from './stored-user.ts';
 import { HubUserAdmin } from './user-admin.ts';
 
 /** Users, and the tombstones of removed devices. */
@@ -43,8 +43,12 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
   const { metaStore, clock, log } = context;
   const { iterations, backoffMaxMs } = config.authentication;
   const factory = new CredentialFactory(await loadSaltKey(metaStore), iterations);
-  const parse = (value: unknown) => storedUserSchema.parse(value);
-  const stored = await StoredMap.open({ metaStore, prefix: USERS_PREFIX, entriesMax: ENTRIES_MAX, parse });
+  const stored = await StoredMap.open({
+    metaStore,
+    prefix: USERS_PREFIX,
+    entriesMax: ENTRIES_MAX,
+    parse: parseStoredUser,
+  });
   const generations = await UserGenerations.open(context, config.nodeId).catch((error: unknown) => {
     stored.close();
     throw error;
