@@ -6,11 +6,10 @@ import { pollSockets } from '../../storage/base/event-loop.ts';
 import { LazyMap } from '../../storage/base/lazy-map.ts';
 import { defer, mayRun, thread, yieldIfDue } from '../../storage/base/scheduler.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
-import { readChunks } from '../net/direct-reads.ts';
 import { endStream } from '../net/end-stream.ts';
 import { noteWindow } from '../net/packet-slices.ts';
-import { releaseStream } from '../net/release-stream.ts';
 import type { ClientStream } from '../net/socket-source.ts';
+import { attachReader, detachReader, type StreamReader } from '../net/stream-reader.ts';
 import { adaptTcpKeepalive } from '../net/tcp-keepalive.ts';
 import type { Timer } from '../port/index.ts';
 import type {
@@ -26,7 +25,7 @@ import { countConnection } from './counters.ts';
 import { MqttError, malformed, protocolError } from './errors.ts';
 import { activityOf, type Cause, causeOf } from './fleet/devices/departure.ts';
 import { Handshake, type HandshakeHost } from './handshake.ts';
-import { KeepAlive, type KeepAliveHost } from './keep-alive.ts';
+import { KeepAlive, type KeepAliveChecks, type KeepAliveHost } from './keep-alive.ts';
 import { REASON } from './reason-codes.ts';
 import { handleConnect } from './server/handlers/connect.ts';
 import { HANDLERS } from './server/handlers/handlers.ts';
@@ -38,6 +37,7 @@ import type { ReadAhead } from './server/input/read-ahead.ts';
 import type { SlowSender } from './server/input/slow-packets.ts';
 import { PublishThrottle } from './server/pacing/throttle.ts';
 import { type AuthChannel, Authentication } from './server/security/authentication.ts';
+import type { Attachment } from './server/sessions.ts';
 import type { IncomingStream } from './server/transports/listener.ts';
 import type { ConnectRejection } from './server/transports/rejection.ts';
 import { outlastsConnection } from './sessions/live/command-listener.ts';
@@ -58,6 +58,7 @@ import { FRAME, findFrame, hasValidFlags, isQos0Publish, PACKET_TYPE } from './w
 export interface ConnectionHost {
   readonly buffers: OutputBuffers;
   readonly flushQueue: FlushQueue;
+  readonly keepAliveChecks: KeepAliveChecks;
   /** Called once on a secured hub, as soon as the connection's user is known. */
   onIdentified(connection: Connection, user: string): void;
   /** Called when the socket has closed and the session has been detached. */
@@ -74,6 +75,9 @@ const RECEIVED_ID_BYTES = 96;
 /** The error code of `ws`, which has already closed the connection with status 1009, so no DISCONNECT can follow. */
 const WEBSOCKET_MESSAGE_TOO_LARGE = 'WS_ERR_UNSUPPORTED_MESSAGE_LENGTH';
 
+/** Allowance for WebSocket frame headers around a CONNECT packet. */
+const FRAMING_BYTES_MAX = 64;
+
 /** Shared by all connections, and read directly after `findFrame` has set it. */
 const bounds = { bodyStart: 0, bodyEnd: 0 };
 
@@ -88,18 +92,27 @@ const CLIENT_DISCONNECT: Cause = { reason: 'client-disconnect' };
 const CONNECTION_LOST: Cause = { reason: 'connection-lost' };
 const HUB_SHUTDOWN: Cause = { reason: 'hub-shutdown' };
 
+/** Longer pauses count as this one, which V8 stores without boxing it. */
+const PAUSE_MS_MAX = 2 ** 30 - 1;
+
 let connectionCount = 0;
+let connectCount = 0;
 
 /** In the `ending` state, the final packet is being sent and input is discarded. */
 type State = 'awaiting-connect' | 'connected' | 'draining' | 'ending' | 'closed';
 
-export class Connection implements Client, AuthChannel, HandshakeHost, KeepAliveHost, SlowSender {
+export class Connection
+  implements Client, AuthChannel, HandshakeHost, KeepAliveHost, SlowSender, StreamReader
+{
   /** Unique in the process. */
   readonly id = ++connectionCount;
   readonly context: Context;
-  /** Both are set by {@link accept}. */
+  /** These five are set by {@link accept}. */
   session: Session | undefined;
   publishes: PublishFlow | undefined;
+  will: StoredWill | undefined;
+  isBridge = false;
+  sessionExpiryRequested = false;
   readonly listener: string;
   readonly remoteAddress: string;
   readonly rejection: ConnectRejection | undefined;
@@ -120,8 +133,9 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   readonly #host: ConnectionHost;
   readonly #input: ConnectionInput = new ConnectionInput(this);
   #state: State = 'awaiting-connect';
-  #accepted: AcceptedConnection | undefined;
-  #will: StoredWill | undefined;
+  #attachment: Attachment | undefined;
+  /** The client's own Receive Maximum. */
+  #receiveMaximum = 0;
   /** Why the connection ends. */
   #cause = CONNECTION_LOST;
   /** A handler has deferred the current packet. */
@@ -141,8 +155,10 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   #isOverRate = false;
   #finalInput: FinalInput | undefined;
   #isInReadLoop = false;
-  readonly #throttle: PublishThrottle;
-  readonly #handshake: Handshake;
+  /** Undefined until the client publishes under a rate limit or a quota. */
+  #throttle: PublishThrottle | undefined;
+  /** Undefined after CONNACK, unless the client authenticates again. */
+  #handshake: Handshake | undefined;
   /** Undefined before CONNECT is accepted, or if Keep Alive is 0. */
   #keepAlive: KeepAlive | undefined;
   #closeTimer: Timer | undefined;
@@ -157,40 +173,15 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.rejection = incoming.rejection;
     this.slot = incoming.slot;
     this.authentication = new Authentication(context.hub, this, incoming.security);
-    this.#throttle = new PublishThrottle(this, this.#continueReading);
     this.output = new Output(socket, host.buffers, host.flushQueue, this);
     this.buffers = new ConnectionBuffers(this, context.budgets);
     this.#socket = socket;
     this.#isWebSocket = incoming.isWebSocket;
     this.#host = host;
-    this.#handshake = new Handshake(context.hub.clock, context.options.connectTimeoutMs, this);
-    readChunks(socket, this.#receive.bind(this));
+    this.#handshake = new Handshake(context.hub.clock, this, context.options.connectTimeoutMs);
     // Buffered packets must still be handled after the client closes its side.
     socket.allowHalfOpen = true;
-    socket.on('end', this.#onInputEnded.bind(this));
-    socket.on('drain', () => {
-      this.output.flushInTurn();
-      this.onDrain();
-    });
-    if (incoming.isWebSocket)
-      socket.on('partial', (bytes: number) => {
-        this.#keepAlive?.recordPartialPacket(bytes);
-        this.#countInput(false);
-      });
-    socket.on('error', (error) => this.#onSocketError(error));
-    socket.on('close', () => this.#onSocketClosed());
-  }
-
-  get will(): StoredWill | undefined {
-    return this.#will;
-  }
-
-  get isBridge(): boolean {
-    return this.#accepted?.isBridge ?? false;
-  }
-
-  get sessionExpiryRequested(): boolean {
-    return this.#accepted?.sessionExpiryRequested ?? false;
+    attachReader(socket, this, incoming.isWebSocket);
   }
 
   onHandshakeTimeout(isClientLate: boolean): void {
@@ -203,17 +194,17 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   }
 
   extendConnectDeadline(): void {
-    this.#handshake.extendDeadline();
+    this.#handshake?.extendDeadline();
   }
 
   onQueued(): void {
-    this.#handshake.isQueued = true;
-    this.#handshake.extendDeadline();
+    this.#handshake?.noteQueued();
     this.#watchPendingConnect();
   }
 
   beginVerification(): AbortSignal {
     if (this.#state === 'ending' || this.#state === 'closed') return AbortSignal.abort();
+    this.#handshake ??= new Handshake(this.context.hub.clock, this);
     return this.#handshake.beginVerification();
   }
 
@@ -223,7 +214,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   }
 
   receiveAuth(): Promise<AuthPacket> {
-    const packet = this.#handshake.nextAuth();
+    const packet = this.#handshake!.nextAuth();
     this.#isPacketDeferred = false;
     this.#read();
     return packet;
@@ -236,22 +227,26 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   }
 
   discardWill(): void {
-    this.#will = undefined;
+    this.will = undefined;
   }
 
   accept(accepted: AcceptedConnection): void {
     this.#state = 'connected';
-    this.#accepted = accepted;
+    this.#attachment = accepted.attachment;
+    this.#receiveMaximum = accepted.receiveMaximum;
+    this.isBridge = accepted.isBridge;
+    this.sessionExpiryRequested = accepted.sessionExpiryRequested;
     this.session = accepted.session;
     this.publishes = accepted.publishes;
     this.announced = accepted.announced;
-    this.#will = accepted.will;
+    this.will = accepted.will;
     this.context.clients.set(accepted.session.clientId, this);
     countConnection(this.context.counters, 'accepted', this.#isWebSocket);
-    this.#handshake.finish();
+    this.#handshake!.finish();
+    this.#handshake = undefined;
     this.#input.keepAliveMs = accepted.keepAliveMs;
     if (accepted.keepAliveMs > 0)
-      this.#keepAlive = new KeepAlive(this.context.hub.clock, accepted.keepAliveMs, this);
+      this.#keepAlive = new KeepAlive(this.#host.keepAliveChecks, accepted.keepAliveMs, this);
     adaptTcpKeepalive(this.#socket, accepted.keepAliveMs);
     noteWindow(this.#socket, Math.min(accepted.receiveMaximum, this.context.options.inflightMax));
     this.context.hub.log.debug('mqtt-connected', this.#logFields());
@@ -261,9 +256,9 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   optionsChanged(): void {
     if (this.#state !== 'connected' && this.#state !== 'awaiting-connect') return;
     const { inflightMax } = this.context.options;
-    this.#accepted?.session.setInflightMax(Math.min(this.#accepted.receiveMaximum, inflightMax));
+    this.session?.setInflightMax(Math.min(this.#receiveMaximum, inflightMax));
     noteWindow(this.#socket, inflightMax);
-    if (this.#throttle.reconfigure() && this.#isThrottled) this.#read();
+    if (this.#throttle?.reconfigure() && this.#isThrottled) this.#read();
   }
 
   onKeepAliveTimeout(): void {
@@ -282,7 +277,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   }
 
   handleDisconnect(withWill: boolean): void {
-    if (!withWill) this.#will = undefined;
+    if (!withWill) this.will = undefined;
     this.#cause = CLIENT_DISCONNECT;
     this.#depart(() => this.#close(undefined));
   }
@@ -360,7 +355,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
 
   takeOver(): void {
     this.#stopPacing();
-    if (this.#state === 'connected' && this.#accepted!.attachment.giveWay?.()) return;
+    if (this.#state === 'connected' && this.#attachment!.giveWay?.()) return;
     this.fail(
       new MqttError('taken-over', REASON.SESSION_TAKEN_OVER, 'Another connection uses the same client ID'),
     );
@@ -389,6 +384,11 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.#socket.destroy();
   }
 
+  onStreamDrained(): void {
+    this.output.flushInTurn();
+    this.onDrain();
+  }
+
   onDrain(): void {
     this.session?.onDrain();
     this.#read();
@@ -406,7 +406,15 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.buffers.countInput(this.#input.totalHeldBytes + partialBytes + stateBytes, hasProgressed);
   }
 
-  #receive(chunk: Buffer): void {
+  onPartialMessage(bytes: number): void {
+    // `ws` buffers a whole message before the packet length is visible, so enforce the CONNECT limit on raw bytes.
+    const connectBytesMax = this.context.options.connectBytesMax + FRAMING_BYTES_MAX;
+    if (this.isAwaitingConnect && this.#socket.partialBytes! > connectBytesMax) this.#socket.destroy();
+    this.#keepAlive?.recordPartialPacket(bytes);
+    this.#countInput(false);
+  }
+
+  onChunk(chunk: Buffer): void {
     if (this.#state === 'ending' || this.#state === 'closed') {
       this.#discardInput(chunk);
       return;
@@ -414,12 +422,12 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     // The bytes behind a large packet would otherwise be copied into its buffer, and out of it again.
     const { missingBytes } = this.#input;
     if (missingBytes > 0 && missingBytes < chunk.length) {
-      this.#receive(chunk.subarray(0, missingBytes));
-      this.#receive(chunk.subarray(missingBytes));
+      this.onChunk(chunk.subarray(0, missingBytes));
+      this.onChunk(chunk.subarray(missingBytes));
       return;
     }
     const nowMs = this.context.hub.clock.now();
-    this.pauseMs = nowMs - this.receivedAtMs;
+    this.pauseMs = Math.min(nowMs - this.receivedAtMs, PAUSE_MS_MAX);
     this.receivedAtMs = nowMs;
     this.context.counters.bytesReceived += chunk.length;
     this.#input.receive(chunk);
@@ -561,7 +569,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     const chunk = this.#socket.read() as Buffer | null;
     if (chunk === null) return false;
     // `read` emits the chunk as `data`, unless the stream has failed or closed.
-    if (this.context.counters.bytesReceived === bytesReceived) this.#receive(chunk);
+    if (this.context.counters.bytesReceived === bytesReceived) this.onChunk(chunk);
     return true;
   }
 
@@ -579,7 +587,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     const { bytes, start, length } = this.#input;
     const nextByte = length === 0 ? undefined : bytes[start];
     if (length > this.context.options.connectBytesMax) this.#socket.pause();
-    else if (this.#socket.readableEnded && this.#handshake.isCancelledByEof(nextByte))
+    else if (this.#socket.readableEnded && this.#handshake!.isCancelledByEof(nextByte))
       this.#closeSilently('the client closed the connection before CONNACK');
   }
 
@@ -610,11 +618,8 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.#hasHeldInputBack ||= this.#input.startsWithQos0Publish;
     if (this.#isThrottled) this.publishes?.watchProgress();
     const { unstored } = this.context;
-    if (this.#isThrottled && unstored.isFull)
-      unstored.waitForCapacity(this.session?.owner, this.#continueReading);
+    if (this.#isThrottled && unstored.isFull) unstored.waitForCapacity(this.session?.owner, this);
   }
-
-  #continueReading = (): void => void this.#read();
 
   /** Handles one packet. Returns false if it is incomplete or blocked. */
   #handleNextPacket(): boolean {
@@ -624,7 +629,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     const firstByte = bytes[start]!;
     const isConnected = this.#state === 'connected';
     // [MQTT-3.1.0-1]. The peer may not speak MQTT, so it gets no response.
-    if (!isConnected && !this.#handshake.isAwaitingAuth && firstByte >> 4 !== PACKET_TYPE.CONNECT) {
+    if (!isConnected && !this.#handshake!.isAwaitingAuth && firstByte >> 4 !== PACKET_TYPE.CONNECT) {
       this.#closeSilently('the first packet is not CONNECT');
       return false;
     }
@@ -663,12 +668,14 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
       return false;
     }
     input.start = bodyEnd;
-    this.#throttle.finishPacket();
+    this.#throttle?.finishPacket();
     return true;
   }
 
   /** Whether the rate limit or a quota delays the PUBLISH. If so, the input behind it is read ahead. */
   #exceedsRate(start: number, end: number): boolean {
+    if (this.#throttle === undefined && !PublishThrottle.isNeeded(this.context)) return false;
+    this.#throttle ??= new PublishThrottle(this);
     this.#isOverRate = this.#throttle.mustWait(end - start, this.#finalInput?.isUpload === true);
     if (!this.#isOverRate) return false;
     this.#input.ensureReadAhead().begin(this.#input, end);
@@ -678,8 +685,8 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
 
   /** Handles CONNECT, or the response to an authentication challenge. Returns false if reading must wait. */
   #handleBeforeConnack(firstByte: number, bytes: Buffer, start: number, end: number): boolean {
-    if (!this.#handshake.isAwaitingAuth) {
-      this.connectNumber = this.context.counters.received[PACKET_TYPE.CONNECT]!;
+    if (!this.#handshake!.isAwaitingAuth) {
+      this.connectNumber = ++connectCount;
       const pendingConnect = handleConnect(this, firstByte, bytes, start, end);
       if (pendingConnect !== undefined) this.#pauseUntil(pendingConnect);
       return pendingConnect === undefined;
@@ -687,7 +694,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     // The pending CONNECT resumes reading when it settles.
     this.#isPacketDeferred = true;
     if (firstByte === PACKET_TYPE.DISCONNECT << 4) this.#closeSilently('authentication was cancelled');
-    else this.#handshake.receiveAuth(firstByte, bytes, start, end);
+    else this.#handshake!.receiveAuth(firstByte, bytes, start, end);
     return false;
   }
 
@@ -700,8 +707,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     if (handler === undefined) throw protocolError(`Unexpected packet type ${type} from a connected client`);
     // The timing of delayed input does not show that a device has finished subscribing: a SUBSCRIBE may still be waiting.
     if (!this.#input.isReadingAhead) this.session?.commands?.onPacket(type);
-    const confirming =
-      type === PACKET_TYPE.PUBLISH ? this.#accepted!.attachment.confirmHolder?.() : undefined;
+    const confirming = type === PACKET_TYPE.PUBLISH ? this.#attachment!.confirmHolder?.() : undefined;
     // The `connected` state guarantees a session.
     return confirming ?? handler.handle(this as ConnectedClient, firstByte, bytes, start, end);
   }
@@ -810,8 +816,8 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   /** Unregisters the session. Its pending publishes are still written to the log. */
   #endSession(): void {
     this.authentication.close();
-    this.#handshake.abort();
-    this.#throttle.close();
+    this.#handshake?.abort();
+    this.#throttle?.close();
     this.#input.close();
     this.#finalInput?.end();
     const session = this.session;
@@ -826,7 +832,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     session.dropInFlight();
     if (session.remainders.length > 0) dropUnstoredRemainders(this as ConnectedClient);
     const departure = { reason, detail, activity: activityOf(session, this.receivedAtMs) };
-    this.#accepted?.attachment.release(this.#will !== undefined, this.publishes, departure);
+    this.#attachment?.release(this.will !== undefined, this.publishes, departure);
     session.close();
     if (outlastsConnection(session)) session.retained?.suspend();
     dispatchers.removeSession(session);
@@ -834,7 +840,9 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.publishes?.close();
   }
 
-  #onInputEnded(): void {
+  onInputEnded(): void {
+    // A WebSocket has no half-close. Its TCP socket is gone, so a pending login is abandoned.
+    if (this.#isWebSocket && this.isAwaitingConnect) this.#socket.destroy();
     this.#read();
     // A closing TLS socket holds a further buffer, so it does not wait for the departure's turn.
     const mayBeTls = this.#socket instanceof TLSSocket || this.#socket.pollInput !== undefined;
@@ -844,7 +852,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     endStream(this.#socket);
   }
 
-  #onSocketError(error: NodeJS.ErrnoException): void {
+  onStreamError(error: NodeJS.ErrnoException): void {
     this.context.hub.log.debug('mqtt-socket-error', { ...this.#logFields(), error });
     if (this.#socket.errored) this.#salvageInput();
     if (error.code !== WEBSOCKET_MESSAGE_TOO_LARGE) return;
@@ -853,7 +861,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.fail(new MqttError('too-large', REASON.PACKET_TOO_LARGE, message));
   }
 
-  #onSocketClosed(): void {
+  onStreamClosed(): void {
     this.#salvageInput();
     if (this.#cause !== HUB_SHUTDOWN) this.#afterUpload(() => this.#leave());
     else {
@@ -879,11 +887,11 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.#keepAlive?.close();
     this.#closeTimer?.cancel();
     this.output.close();
-    this.context.unstored.cancelWait(this.session?.owner, this.#continueReading);
+    this.context.unstored.cancelWait(this.session?.owner, this);
     this.#discardInput();
     this.#input.reportLosses(this.#cause);
     this.buffers.close();
-    releaseStream(this.#socket);
+    detachReader(this.#socket);
     this.#host.onClosed(this, this.#user);
   }
 

@@ -6,6 +6,7 @@ import { timers } from '../../storage/base/timers.ts';
 import type { AffectedClients } from '../port/index.ts';
 import type { Context } from './client.ts';
 import { Connection, type ConnectionHost } from './connection.ts';
+import { KeepAliveChecks } from './keep-alive.ts';
 import type { IncomingStream } from './server/transports/listener.ts';
 import { FlushQueue, OutputBuffers } from './wire/output/output.ts';
 
@@ -21,6 +22,7 @@ export class Connections implements ConnectionHost {
   readonly buffers: OutputBuffers;
   // Flushing after the event loop's I/O phase coalesces output into one write per client.
   readonly flushQueue = new FlushQueue((flush) => timers.setImmediate(flush));
+  readonly keepAliveChecks: KeepAliveChecks;
   readonly #open = new ReleasingMap<number, Connection>();
   /** Most users of a fleet have one connection, which is stored without a set. */
   readonly #byUser = new Map<string, Connection | Set<Connection>>();
@@ -29,6 +31,7 @@ export class Connections implements ConnectionHost {
 
   constructor(isCluster: boolean, clock: Clock) {
     this.buffers = new OutputBuffers(clock);
+    this.keepAliveChecks = new KeepAliveChecks(clock);
     this.#endsPerTurn = isCluster ? CLUSTER_ENDS_PER_TURN : ENDS_PER_TURN;
   }
 

@@ -19,17 +19,23 @@ export interface HandshakeHost {
 
 export class Handshake {
   /** Whether the client has had to wait for its turn to start a session. */
-  isQueued = false;
+  #isQueued = false;
   readonly #clock: Clock;
   readonly #host: HandshakeHost;
   #timer: Timer | undefined;
   #verification: AbortController | undefined;
   #authReceiver: { resolve(packet: AuthPacket): void; reject(error: unknown): void } | undefined;
 
-  constructor(clock: Clock, timeoutMs: number, host: HandshakeHost) {
+  /** @param timeoutMs the time for CONNECT; undefined for a re-authentication, which has no deadline */
+  constructor(clock: Clock, host: HandshakeHost, timeoutMs?: number) {
     this.#clock = clock;
     this.#host = host;
-    this.#setDeadline(timeoutMs, true);
+    if (timeoutMs !== undefined) this.#setDeadline(timeoutMs, true);
+  }
+
+  noteQueued(): void {
+    this.#isQueued = true;
+    this.extendDeadline();
   }
 
   extendDeadline(): void {
@@ -46,7 +52,7 @@ export class Handshake {
     this.#timer = timer;
   }
 
-  /** The signal aborts at {@link abort}. Re-authentication uses it too. */
+  /** The signal aborts at {@link abort}. */
   beginVerification(): AbortSignal {
     this.#host.slot?.noteProgress();
     this.#verification = new AbortController();
@@ -82,7 +88,7 @@ export class Handshake {
    * @param nextByte the first byte after CONNECT, if any
    */
   isCancelledByEof(nextByte: number | undefined): boolean {
-    if (this.#verification === undefined) return this.isQueued && nextByte === undefined;
+    if (this.#verification === undefined) return this.#isQueued && nextByte === undefined;
     return nextByte === undefined || nextByte === PACKET_TYPE.DISCONNECT << 4;
   }
 

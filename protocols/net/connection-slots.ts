@@ -39,16 +39,13 @@ export interface SlotEvents<Socket> {
   onTimeout?(socket: Socket): void;
 }
 
-interface Claim {
-  readonly quotas: Quotas;
-  readonly name: string;
-  readonly owner: Owner;
-}
-
 class Slot<Socket> implements ConnectionSlot {
   readonly #slots: ConnectionSlots<Socket>;
   readonly socket: Socket;
-  current: Claim | undefined;
+  /** The user's name, from a successful claim until the release. The other two fields apply meanwhile. */
+  user: string | undefined;
+  owner: Owner;
+  quotas: Quotas | undefined;
   #isReleased = false;
 
   constructor(slots: ConnectionSlots<Socket>, socket: Socket) {
@@ -57,7 +54,7 @@ class Slot<Socket> implements ConnectionSlot {
   }
 
   claim(quotas: Quotas, principal: Principal, isReplacement = false): string | undefined {
-    if (this.#isReleased || this.current?.name === principal.name) return undefined;
+    if (this.#isReleased || this.user === principal.name) return undefined;
     return this.#slots.claim(this, quotas, principal, isReplacement);
   }
 
@@ -71,7 +68,7 @@ class Slot<Socket> implements ConnectionSlot {
 
   release(): void {
     this.#isReleased = true;
-    this.#slots.replaceClaim(this, undefined);
+    this.#slots.dropClaim(this);
   }
 }
 
@@ -137,21 +134,28 @@ export class ConnectionSlots<Socket> {
     isReplacement: boolean,
   ): string | undefined {
     const { name } = principal;
-    const next = { quotas, name, owner: this.#hasLogins ? name : undefined };
-    return (isReplacement ? undefined : this.#refusal(next, principal)) ?? this.replaceClaim(slot, next);
+    const owner = this.#hasLogins ? name : undefined;
+    const refusal = isReplacement ? undefined : this.#refusal(quotas, owner, principal);
+    if (refusal !== undefined) return refusal;
+    this.dropClaim(slot);
+    slot.user = name;
+    slot.owner = owner;
+    slot.quotas = quotas;
+    this.#count(slot, 1);
+    this.events.onClaimed?.(slot.socket, name);
+    return undefined;
   }
 
-  replaceClaim(slot: Slot<Socket>, next: Claim | undefined): undefined {
+  dropClaim(slot: Slot<Socket>): void {
     if (!this.#silent.delete(slot.socket)) this.#loggingIn.delete(slot.socket);
-    if (slot.current !== undefined) this.#count(slot.current, -1);
-    if (next !== undefined) this.#count(next, 1);
-    slot.current = next;
-    if (next !== undefined) this.events.onClaimed?.(slot.socket, next.name);
+    if (slot.user !== undefined) this.#count(slot, -1);
+    slot.user = undefined;
   }
 
-  #refusal({ quotas, name, owner }: Claim, principal: Principal): string | undefined {
+  #refusal(quotas: Quotas, owner: Owner, principal: Principal): string | undefined {
     const cap = quotas.cap(principal, 'connections_max');
-    if (quotas.connections.heldBy(name) >= cap) return `The user has reached its connections_max of ${cap}`;
+    if (quotas.connections.heldBy(principal.name) >= cap)
+      return `The user has reached its connections_max of ${cap}`;
     if (owner === undefined) return undefined;
     const { total, limit } = this.#share;
     if (this.#reserve.refuses(total, this.#share.heldBy(owner)) && total >= SHORT_MEMORY_CONNECTIONS) {
@@ -163,8 +167,8 @@ export class ConnectionSlots<Socket> {
     return `The user has reached its share of the listener's limit of ${limit} connections`;
   }
 
-  #count({ quotas, name, owner }: Claim, amount: 1 | -1): void {
-    quotas.connections.take(name, amount);
+  #count({ quotas, user, owner }: Slot<Socket>, amount: 1 | -1): void {
+    quotas!.connections.take(user, amount);
     this.#share.take(owner, amount);
   }
 }

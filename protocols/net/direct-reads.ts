@@ -38,11 +38,12 @@ const slabs = new Slabs(SLAB_BYTES);
 /**
  * Like `stream.on('data', onChunk)`, but `onChunk` must be the only consumer, until the stream has closed. A chunk is never
  * overwritten. Its ArrayBuffer may hold other connections' input, so it must not be transferred.
+ * @param onChunk is called with the stream as `this`
  * @param onLentChunk may receive large chunks instead, without a copy. They are overwritten after it returns.
  */
 export function readChunks(
   stream: Duplex,
-  onChunk: (chunk: Buffer) => void,
+  onChunk: (this: Duplex, chunk: Buffer) => void,
   onLentChunk?: (chunk: Buffer) => void,
 ): void {
   stream.on('data', onChunk);
@@ -72,17 +73,6 @@ export function readChunks(
   if (socket.onLentChunk === undefined) socket.on('data', countChunk);
   else changeOver(socket);
 }
-
-/** Drops the callbacks of {@link readChunks} from a stream that has closed. */
-export function stopReadingChunks(stream: Duplex): void {
-  stream.removeAllListeners('data');
-  const socket = stream as DirectSocket;
-  if (socket.onChunk === undefined) return;
-  socket.onChunk = ignoreChunk;
-  socket.onLentChunk = undefined;
-}
-
-function ignoreChunk(): void {}
 
 function changeOver(socket: DirectSocket): void {
   socket[BUFFER_FIELD!] = readBuffer;

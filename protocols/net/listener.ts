@@ -8,7 +8,8 @@ import type { MemoryPressure } from '../../storage/base/memory-budget.ts';
 import { NODE_INTERNALS, reportMissing } from '../../storage/base/node-internals.ts';
 import { ShortageReserve } from '../../storage/base/shortage-reserve.ts';
 import { systemTimeMs } from '../../storage/base/wall-time.ts';
-import type { Clock, ListenerOptions, ListenerSecurity, ListenerView, Logger, Timer } from '../port/index.ts';
+import type { Clock, ListenerOptions, ListenerSecurity, ListenerView, Logger } from '../port/index.ts';
+import { Accepted, acceptedOf } from './accepted.ts';
 import type { AddressCounts } from './address-counts.ts';
 import { type AddressList, addressList, plainAddress } from './address-list.ts';
 import { ConnectRateLimiter } from './admission.ts';
@@ -21,8 +22,8 @@ import {
   SHORT_MEMORY_CONNECTIONS,
 } from './connection-slots.ts';
 import { type FailureCause, HandshakeFailures } from './handshake-failures.ts';
+import { ignoreError } from './ignore-error.ts';
 import { ListeningPorts } from './listening-ports.ts';
-import { ignoreError } from './release-stream.ts';
 import { invalidatesConnections } from './security-change.ts';
 import { FLEET_SOCKETS } from './shared-port.ts';
 import { type BufferedSocket, inodeOf, type KernelQueues, SOCKET_MEMORY } from './socket-memory.ts';
@@ -96,25 +97,14 @@ export class Listener {
   #port: number;
   readonly #handler: ListenerHandler;
   readonly #rateLimiter: ConnectRateLimiter;
-  readonly #slots: ConnectionSlots<ClientSocket>;
+  readonly #slots: ConnectionSlots<Accepted>;
   readonly #reserve: ShortageReserve;
   readonly #source: SocketSource;
   readonly #tls: TlsReloader;
   readonly #rejections = new HandshakeFailures();
   readonly #timeouts = new HandshakeFailures();
-  /** The ID of the TLS session that each TCP socket has added to the cache. */
-  readonly #sessionIds = new WeakMap<ClientSocket, string>();
   readonly #certified = new CertifiedConnections();
-  /** Maps each TCP socket to the outermost TLS or WebSocket stream that wraps it, or else to itself. */
-  readonly #sockets = new Map<ClientSocket, ClientSocket>();
-  /** The TLS socket of each TCP socket that has one. */
-  readonly #secureSockets = new WeakMap<ClientSocket, ClientSocket>();
-  /** The subset of `#sockets` not yet handed to the protocol. */
-  readonly #pendingSockets = new Set<ClientSocket>();
-  /** The deadline of each TCP socket's current handshake. */
-  readonly #deadlines = new Map<ClientSocket, Timer>();
-  /** The address under which each socket counts in the per-address limit. */
-  readonly #countedAddresses = new Map<ClientSocket, string>();
+  readonly #sockets = new Set<Accepted>();
   #security: ListenerSecurity;
   #connectionsMax = 0;
   #isLimitEstimated = false;
@@ -134,8 +124,8 @@ export class Listener {
     this.#source = sourceOf(options, handler);
     this.#slots = new ConnectionSlots(handler.clock, handler.pressure, {
       onRefused: (reason) => this.#noteRefusal(reason),
-      onClaimed: (tcp, user) => this.#assignSession(tcp, user),
-      onTimeout: (tcp) => this.#noteTimeout(tcp),
+      onClaimed: (accepted, user) => this.#assignSession(accepted, user),
+      onTimeout: (accepted) => this.#noteTimeout(accepted),
     });
     this.#reserve = new ShortageReserve(handler.pressure);
     this.#rateLimiter = new ConnectRateLimiter(handler.clock);
@@ -215,12 +205,16 @@ export class Listener {
 
   #closeExistingConnections(): void {
     const { clock, log } = this.#handler;
-    const sockets = [...this.#sockets.values()];
+    const sockets = [...this.#sockets].map(({ stream }) => stream);
     log.info('listener-security-changed', { listener: this.name, connections: sockets.length });
-    for (const socket of this.#pendingSockets) socket.destroy();
+    this.#destroyPending();
     clock.setTimer(INVALIDATED_CLOSE_MS, () => {
       for (const socket of sockets) socket.destroy();
     });
+  }
+
+  #destroyPending(): void {
+    for (const { tcp, isHandedOver } of this.#sockets) if (!isHandedOver) tcp.destroy();
   }
 
   #closeInvalidCertificates(): void {
@@ -233,9 +227,9 @@ export class Listener {
         subject: name,
         reason,
       });
-      const socket = this.#sockets.get(tcp) ?? tcp;
+      const { stream: socket, isHandedOver } = acceptedOf(tcp)!;
       // A client in its WebSocket handshake must not go on to log in.
-      if (this.#pendingSockets.has(tcp)) socket.destroy();
+      if (!isHandedOver) socket.destroy();
       else this.#handler.onCertificateInvalid?.(socket, reason);
       clock.setTimer(INVALIDATED_CLOSE_MS, () => socket.destroy());
     }
@@ -262,7 +256,7 @@ export class Listener {
     ]);
     this.#rateLimiter.close();
     this.#tls.stop();
-    for (const socket of this.#pendingSockets) socket.destroy();
+    this.#destroyPending();
     await this.#stopped;
     SOCKET_MEMORY.listeners.delete(this.#findBuffered);
     this.#stopReporting?.();
@@ -272,71 +266,59 @@ export class Listener {
   async drain(timeoutMs: number, onTimeout?: () => void): Promise<void> {
     const timer = this.#handler.clock.setTimer(timeoutMs, () => {
       onTimeout?.();
-      for (const socket of this.#sockets.values()) socket.destroy();
+      for (const { stream } of this.#sockets) stream.destroy();
     });
     await this.stop();
     timer.cancel();
   }
 
   readonly #findBuffered = (queuesByInode: ReadonlyMap<number, KernelQueues>): BufferedSocket[] =>
-    [...this.#sockets.keys()].flatMap((tcp) => {
+    [...this.#sockets].flatMap(({ tcp, tls, stream, address }) => {
       if (tcp.destroyed) return [];
       const inode = inodeOf(this.#source.descriptorOf(tcp));
       const queues = queuesByInode.get(inode);
       if (queues === undefined) return [];
-      const reset = () => this.#source.reset(tcp, this.#secureSockets.get(tcp) ?? tcp);
-      const remoteAddress = this.#countedAddresses.get(tcp);
-      return { ...queues, inode, stream: this.#sockets.get(tcp)!, listener: this.name, remoteAddress, reset };
+      const reset = () => this.#source.reset(tcp, tls ?? tcp);
+      return { ...queues, inode, stream, listener: this.name, remoteAddress: address, reset };
     });
 
-  /** Destroys the socket unless `#clearDeadline` is called within the handshake timeout. */
-  #setDeadline(tcp: ClientSocket, onTimeout: (reason: string) => void): void {
+  /** Destroys the socket unless its deadline is cleared within the handshake timeout. */
+  #setDeadline(accepted: Accepted, onTimeout: (reason: string) => void): void {
     const timeoutMs = this.#handler.handshakeTimeoutMs?.() ?? HANDSHAKE_TIMEOUT_MS;
-    const timer = this.#handler.clock.setTimer(timeoutMs, () => {
-      this.#noteTimeout(tcp);
+    accepted.deadline = this.#handler.clock.setTimer(timeoutMs, () => {
+      this.#noteTimeout(accepted);
       onTimeout(`handshake not completed within ${timeoutMs} ms`);
-      tcp.destroy();
+      accepted.tcp.destroy();
     });
-    this.#deadlines.set(tcp, timer);
   }
 
   /** Only a timeout that the owner can raise is reported. A socket that awaits its PROXY header has no client address yet. */
-  #noteTimeout(tcp: ClientSocket): void {
-    const address = this.#countedAddresses.get(tcp);
+  #noteTimeout({ address }: Accepted): void {
     if (address !== undefined && this.#handler.handshakeTimeoutMs !== undefined)
       this.#timeouts.add(TIMEOUT, address, this.#handler.clock.monotonic());
   }
 
-  #assignSession(tcp: ClientSocket, user: string): void {
-    const id = this.#sessionIds.get(tcp);
-    if (id === undefined) return;
-    this.#sessionIds.delete(tcp);
-    this.#tls.acceptor?.sessions.assign(id, user);
+  #assignSession(accepted: Accepted, user: string): void {
+    if (accepted.sessionId !== undefined) this.#tls.acceptor?.sessions.assign(accepted.sessionId, user);
+    accepted.sessionId = undefined;
   }
 
-  #clearDeadline(tcp: ClientSocket): void {
-    this.#deadlines.get(tcp)?.cancel();
-    this.#deadlines.delete(tcp);
-  }
-
-  #onClosed(tcp: ClientSocket, slot: ConnectionSlot): void {
+  readonly #onClosed = (accepted: Accepted): void => {
     processDescriptors().removeSocket();
-    this.#clearDeadline(tcp);
-    if (this.#secureSockets.delete(tcp)) this.#countTls(-1);
+    accepted.clearDeadline();
+    if (accepted.tls !== undefined) this.#countTls(-1);
     // A WebSocket stream outlives its socket until the protocol has read its input, and counts in the limits meanwhile.
-    const stream = this.#sockets.get(tcp);
+    const { stream } = accepted;
     if (stream instanceof AcceptedWebSocket && !stream.destroyed)
-      stream.once('close', () => this.#release(tcp, slot));
-    else this.#release(tcp, slot);
-  }
+      stream.once('close', () => this.#release(accepted));
+    else this.#release(accepted);
+  };
 
-  #release(tcp: ClientSocket, slot: ConnectionSlot): void {
-    const address = this.#countedAddresses.get(tcp);
-    if (address !== undefined) this.#handler.addresses?.remove(address);
-    this.#countedAddresses.delete(tcp);
-    this.#sockets.delete(tcp);
-    slot.release();
-    this.#pendingSockets.delete(tcp);
+  #release(accepted: Accepted): void {
+    if (accepted.address !== undefined) this.#handler.addresses?.remove(accepted.address);
+    accepted.address = undefined;
+    this.#sockets.delete(accepted);
+    accepted.slot.release();
     if (this.#sockets.size === 0) this.#onLastClosed?.();
   }
 
@@ -349,7 +331,7 @@ export class Listener {
     const refusal = this.#refusal(limit);
     if (refusal !== undefined) {
       this.#noteRefusal(refusal);
-      const overdue = this.#slots.takeOverdue();
+      const overdue = this.#slots.takeOverdue()?.tcp;
       this.#drop(
         overdue ?? socket,
         'connection-limit',
@@ -359,12 +341,10 @@ export class Listener {
       if (overdue === undefined) return;
     }
     processDescriptors().addSocket();
-    const slot = this.#slots.open(socket);
-    this.#sockets.set(socket, socket);
-    this.#pendingSockets.add(socket);
-    socket.on('close', () => this.#onClosed(socket, slot));
-    if (this.#trustedProxies === undefined) this.#admit(socket, address, slot);
-    else if (this.#trustedProxies.has(address)) this.#readProxyHeader(socket, address, slot);
+    const accepted = new Accepted(socket, this.#slots, this.#onClosed);
+    this.#sockets.add(accepted);
+    if (this.#trustedProxies === undefined) this.#admit(accepted, address);
+    else if (this.#trustedProxies.has(address)) this.#readProxyHeader(accepted, address);
     else this.#drop(socket, 'untrusted-proxy', address);
   }
 
@@ -385,17 +365,19 @@ export class Listener {
     return `the clients of all listeners have their full share of the open-file limit (${descriptors.limit})`;
   }
 
-  #readProxyHeader(socket: ClientSocket, proxyAddress: string, slot: ConnectionSlot): void {
+  #readProxyHeader(accepted: Accepted, proxyAddress: string): void {
+    const { tcp: socket } = accepted;
     const drop = (detail: string) => this.#drop(socket, 'proxy-header', proxyAddress, detail);
-    this.#setDeadline(socket, drop);
+    this.#setDeadline(accepted, drop);
     this.#source.readProxyHeader(socket, (header) => {
-      this.#clearDeadline(socket);
+      accepted.clearDeadline();
       if (header.kind === 'malformed') drop(header.reason);
-      else this.#admit(socket, header.address ?? proxyAddress, slot);
+      else this.#admit(accepted, header.address ?? proxyAddress);
     });
   }
 
-  #admit(socket: ClientSocket, remoteAddress: string, slot: ConnectionSlot): void {
+  #admit(accepted: Accepted, remoteAddress: string): void {
+    const { tcp: socket, slot } = accepted;
     const { addresses } = this.#handler;
     const decision = addresses?.add(remoteAddress);
     if (decision === 'drop' || decision === 'reject')
@@ -404,11 +386,11 @@ export class Listener {
       this.#drop(socket, 'address-limit', remoteAddress);
       return;
     }
-    this.#countedAddresses.set(socket, remoteAddress);
+    accepted.address = remoteAddress;
     const proceed = (exceededLimit?: ExceededLimit) => {
       const peer = { remoteAddress, exceededLimit, slot };
-      if (this.#security.tls === undefined) this.#upgradeIfWebSocket(socket, socket, peer);
-      else this.#startTls(socket, peer);
+      if (this.#security.tls === undefined) this.#upgradeIfWebSocket(accepted, peer);
+      else this.#startTls(accepted, peer);
     };
     if (decision === 'reject') proceed('address-limit');
     else if (!this.#rateLimiter.enter(socket, proceed)) {
@@ -417,7 +399,8 @@ export class Listener {
     }
   }
 
-  #startTls(tcp: ClientSocket, peer: Peer): void {
+  #startTls(accepted: Accepted, peer: Peer): void {
+    const { tcp } = accepted;
     const { remoteAddress, exceededLimit } = peer;
     const onFailed = (reason: string, cause?: FailureCause) => {
       if (cause !== undefined) this.#rejections.add(cause, remoteAddress, this.#handler.clock.monotonic());
@@ -430,7 +413,7 @@ export class Listener {
       onFailed(acceptor === undefined ? 'no valid certificate is loaded' : 'connection rate exceeded');
       return;
     }
-    this.#setDeadline(tcp, onFailed);
+    this.#setDeadline(accepted, onFailed);
     // A client that disconnects during the handshake must not hold its slot until the deadline.
     const { allowHalfOpen } = tcp;
     tcp.allowHalfOpen = false;
@@ -438,7 +421,7 @@ export class Listener {
       onFailed,
       onStarted: () => peer.slot?.noteProgress(),
       onSecure: (socket, identity, sessionId) => {
-        this.#clearDeadline(tcp);
+        accepted.clearDeadline();
         if (tcp.destroyed) return;
         const { client, name } = identity;
         // The files may have changed during the handshake.
@@ -448,11 +431,10 @@ export class Listener {
         if (client !== undefined) this.#certified.add({ socket: tcp, remoteAddress, name, client });
         this.#logUnusableCertificate(identity, remoteAddress);
         socket.allowHalfOpen = allowHalfOpen;
-        this.#sockets.set(tcp, socket);
-        this.#secureSockets.set(tcp, socket);
-        if (sessionId !== undefined) this.#sessionIds.set(tcp, sessionId);
+        accepted.stream = accepted.tls = socket;
+        accepted.sessionId = sessionId;
         this.#countTls(1);
-        this.#upgradeIfWebSocket(tcp, socket, {
+        this.#upgradeIfWebSocket(accepted, {
           ...peer,
           certificateName: name,
           certificateSubject: identity.subject,
@@ -473,31 +455,32 @@ export class Listener {
     });
   }
 
-  #upgradeIfWebSocket(tcp: ClientSocket, socket: ClientSocket, peer: Peer): void {
+  #upgradeIfWebSocket(accepted: Accepted, peer: Peer): void {
     const settings = this.#handler.webSocketSettings?.();
     if (settings === undefined) {
-      this.#handOver(tcp, socket, peer);
+      this.#handOver(accepted, peer);
       return;
     }
     const onRejected = (reason: string) =>
       this.#handler.onDropped('websocket-upgrade', peer.remoteAddress, reason);
-    this.#setDeadline(tcp, onRejected);
-    this.#source.startWebSocket(socket, settings, {
+    this.#setDeadline(accepted, onRejected);
+    this.#source.startWebSocket(accepted.stream, settings, {
       onRejected,
       onUpgraded: (stream) => {
-        this.#clearDeadline(tcp);
+        accepted.clearDeadline();
         stream.on('error', ignoreError);
-        if (tcp.destroyed) return;
+        if (accepted.tcp.destroyed) return;
         peer.slot?.noteProgress();
-        this.#sockets.set(tcp, stream);
-        this.#handOver(tcp, stream, peer);
+        accepted.stream = stream;
+        this.#handOver(accepted, peer);
       },
     });
   }
 
   /** The only path to the protocol. None of the protocol's bytes have been consumed yet. */
-  #handOver(tcp: ClientSocket, socket: ClientSocket, peer: Peer): void {
-    this.#pendingSockets.delete(tcp);
+  #handOver(accepted: Accepted, peer: Peer): void {
+    const { stream: socket } = accepted;
+    accepted.isHandedOver = true;
     this.#handler.onConnection(socket, peer);
     if (socket.isPaused()) socket.resume();
   }
@@ -514,7 +497,8 @@ export class Listener {
   }
 
   #drop(socket: ClientSocket, reason: DropReason, address: string, detail?: string): void {
-    this.#sockets.delete(socket);
+    const accepted = acceptedOf(socket);
+    if (accepted !== undefined) this.#sockets.delete(accepted);
     this.#handler.onDropped(reason, address, detail);
     socket.destroy();
   }

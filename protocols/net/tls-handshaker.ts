@@ -1,4 +1,5 @@
 // Performs server-side TLS handshakes. Its settings and results are plain data, so that it can run on an I/O thread.
+import type { EventEmitter } from 'node:events';
 import { Socket } from 'node:net';
 import {
   createServer,
@@ -12,6 +13,7 @@ import { pollSockets } from '../../storage/base/event-loop.ts';
 import { noteMissing } from '../../storage/base/node-internals.ts';
 import { noteAbandoned } from './accept-backlog.ts';
 import { type HelloKind, helloKind } from './client-hello.ts';
+import { ignoreError } from './ignore-error.ts';
 import type { TlsSession } from './resumption/session-cache.ts';
 import { useTicketKeys } from './resumption/ticket-keys.ts';
 import { sliceLargeWrites } from './tls-writes.ts';
@@ -122,6 +124,11 @@ function destroySocket(this: TLSSocket): void {
   this.destroy();
 }
 
+/** `removeAllListeners` would turn the socket's table of events into a dictionary, which is three times as large. */
+function removeListeners(socket: EventEmitter, event: string): void {
+  for (const listener of socket.listeners(event)) socket.off(event, listener);
+}
+
 export class TlsHandshaker {
   /** A handshaker with the same settings and session finder resumes the sessions of this one. */
   readonly settings: HandshakeSettings;
@@ -223,10 +230,14 @@ export class TlsHandshaker {
 
   #onSecure(socket: TLSSocket): void {
     // Node's listeners for these events serve only the handshake, and would take memory until the socket closes.
-    socket.removeAllListeners('secure').removeAllListeners('error').on('error', destroySocket);
+    removeListeners(socket, 'secure');
+    removeListeners(socket, 'error');
+    socket.on('error', destroySocket);
     const tcp = tcpOf(socket);
     if (tcp === undefined) return void socket.destroy();
-    tcp.removeAllListeners('connect');
+    removeListeners(tcp, 'connect');
+    // Node passes the TCP socket's errors on to the TLS socket.
+    if (tcp.listenerCount('error') > 1) tcp.off('error', ignoreError);
     const { recordBytesMax } = this.settings;
     if (recordBytesMax !== undefined) socket.setMaxSendFragment(recordBytesMax);
     sliceLargeWrites(socket, recordBytesMax);

@@ -22,6 +22,8 @@ import { isScram, selectMechanism } from './mechanism.ts';
 
 /** Node's timers overflow after 24.8 days, so a distant expiry is approached in steps. */
 const EXPIRY_STEP_MS_MAX = 24 * 60 * 60 * 1000;
+/** More than any AUTH packet of the hub. V8 would box a client's unlimited size. */
+const AUTH_BYTES_MAX = 2 ** 28;
 const EMPTY = Buffer.alloc(0);
 
 /** The security properties of a connection that are known before CONNECT. */
@@ -103,7 +105,7 @@ export class Authentication {
     this.#mechanism = selectMechanism(this.#transport.settings, packet, hasCertificate, acceptsNameless);
     this.#method = packet.authenticationMethod ?? '';
     this.#clientId = packet.clientId;
-    this.#packetBytesMax = packet.packetBytesMax;
+    this.#packetBytesMax = Math.min(packet.packetBytesMax, AUTH_BYTES_MAX);
     return this.#mechanism !== undefined;
   }
 

@@ -14,8 +14,6 @@ import type { MqttOptions } from '../../options.ts';
 import type { Authentication, TransportSecurity } from '../security/authentication.ts';
 import type { ConnectRejection } from './rejection.ts';
 
-/** Allowance for WebSocket frame headers around a CONNECT packet. */
-const FRAMING_BYTES_MAX = 64;
 /** In order of preference. MQTT 3.1 clients request the second. */
 const SUBPROTOCOLS = ['mqtt', 'mqttv3.1'];
 
@@ -32,7 +30,6 @@ export interface IncomingStream {
 }
 
 interface ConnectState {
-  readonly isAwaitingConnect: boolean;
   readonly authentication: Pick<Authentication, 'end'>;
 }
 
@@ -52,13 +49,14 @@ interface ListenerContext {
 export class MqttListener {
   readonly tcp: Listener;
   readonly #context: ListenerContext;
-  #options: ListenerOptions;
+  /** Shared by the connections of clients without a certificate. */
+  #security: { readonly settings: ListenerOptions };
   readonly #isWebSocket: boolean;
   /** The connections of clients with a certificate. */
   readonly #certified = new WeakMap<ClientSocket, ConnectState>();
 
   constructor(options: ListenerOptions, context: ListenerContext) {
-    this.#options = options;
+    this.#security = { settings: options };
     this.#context = context;
     this.#isWebSocket = options.protocol === 'mqtt-ws';
     this.tcp = new Listener(options, {
@@ -87,12 +85,12 @@ export class MqttListener {
   /** Applies limits, origins, TCP keepalive and security to new connections. The address and transport cannot change. */
   change(options: ListenerOptions): void {
     const { origins = [], auth = [], anonymous = false, tcpKeepaliveMs } = options;
-    this.#options = { ...this.#options, origins, auth, anonymous, tcpKeepaliveMs };
+    this.#security = { settings: { ...this.#security.settings, origins, auth, anonymous, tcpKeepaliveMs } };
     this.tcp.change(options);
   }
 
   #webSocketSettings(): WebSocketSettings {
-    const { host, origins = [] } = this.#options;
+    const { host, origins = [] } = this.#security.settings;
     const { packetBytesMax, connectBytesMax, unreadBytesMax } = this.#context.options;
     const messageBytesMax = Math.max(packetBytesMax, connectBytesMax);
     return { host, origins, subprotocols: SUBPROTOCOLS, messageBytesMax, unreadBytesMax };
@@ -119,7 +117,7 @@ export class MqttListener {
     { remoteAddress, exceededLimit, certificateName, certificateSubject, slot }: Peer,
   ): void {
     slicePackets(socket);
-    const { tcpKeepaliveMs } = this.#options;
+    const { tcpKeepaliveMs } = this.#security.settings;
     if (tcpKeepaliveMs !== undefined) requestTcpKeepalive(socket, tcpKeepaliveMs);
     const connection = this.#context.serve({
       stream: socket,
@@ -128,25 +126,15 @@ export class MqttListener {
       remoteAddress,
       rejection: exceededLimit,
       slot,
-      security: { settings: this.#options, certificateName, certificateSubject },
+      security:
+        certificateName === undefined
+          ? this.#security
+          : { ...this.#security, certificateName, certificateSubject },
     });
     if (connection === undefined) {
       socket.destroy();
       return;
     }
     if (certificateName !== undefined) this.#certified.set(socket, connection);
-    if (this.#isWebSocket) this.#guardWebSocketConnect(socket, connection);
-  }
-
-  #guardWebSocketConnect(socket: ClientSocket, connection: ConnectState): void {
-    // `ws` buffers a whole message before the packet length is visible, so enforce the CONNECT limit on raw bytes.
-    const bytesMax = this.#context.options.connectBytesMax + FRAMING_BYTES_MAX;
-    socket.prependListener('partial', () => {
-      if (connection.isAwaitingConnect && socket.partialBytes! > bytesMax) socket.destroy();
-    });
-    // A WebSocket has no half-close. Its TCP socket is gone, so a pending login is abandoned.
-    socket.prependListener('end', () => {
-      if (connection.isAwaitingConnect) socket.destroy();
-    });
   }
 }

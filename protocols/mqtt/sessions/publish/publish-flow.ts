@@ -17,10 +17,14 @@ import {
 
 const RECORD_FRAME_BYTES = 48;
 
+interface CapacityWaiter {
+  onInputTurn(): void;
+}
+
 /** Packet bytes awaiting storage, across all connections. When it is full, users take turns. */
 export class UnstoredBytes {
   readonly #bytesMax: number;
-  readonly #capacityWaiters = new FairQueue<() => void>();
+  readonly #capacityWaiters = new FairQueue<CapacityWaiter>();
   readonly #isForwarded: boolean;
   #bytes = 0;
 
@@ -44,16 +48,16 @@ export class UnstoredBytes {
 
   remove(bytes: number): void {
     this.#bytes -= bytes;
-    while (!this.isFull && !this.#capacityWaiters.isEmpty) this.#capacityWaiters.shift()!();
+    while (!this.isFull && !this.#capacityWaiters.isEmpty) this.#capacityWaiters.shift()!.onInputTurn();
   }
 
-  /** Calls `proceed` once, when usage falls below the limit. */
-  waitForCapacity(owner: Owner, proceed: () => void): void {
-    this.#capacityWaiters.add(owner, proceed);
+  /** Calls `onInputTurn` once, when usage falls below the limit. */
+  waitForCapacity(owner: Owner, waiter: CapacityWaiter): void {
+    this.#capacityWaiters.add(owner, waiter);
   }
 
-  cancelWait(owner: Owner, proceed: () => void): void {
-    this.#capacityWaiters.delete(owner, proceed);
+  cancelWait(owner: Owner, waiter: CapacityWaiter): void {
+    this.#capacityWaiters.delete(owner, waiter);
   }
 }
 

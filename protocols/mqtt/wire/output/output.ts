@@ -181,8 +181,8 @@ export class Output implements Borrower {
   #windowRange = 0;
   #windowStart = 0;
   #windowEnd = 0;
-  /** Completed chunks that precede `bytes`. */
-  #chunks: Chunk[] = [];
+  /** Completed chunks that precede `bytes`; undefined if there are none. */
+  #chunks: Chunk[] | undefined;
   #chunkBytes = 0;
   /** A packet encoded once for many clients, held by reference while it is the only pending output. */
   #sharedPacket: Buffer | undefined;
@@ -316,8 +316,7 @@ export class Output implements Borrower {
   #addChunk(bytes: Buffer, onWritten?: OnWritten): void {
     if (this.#sharedPacket !== undefined) this.#copyShared(0);
     this.#finishChunk();
-    this.#chunks.push({ bytes, onWritten });
-    this.#chunkBytes += bytes.length;
+    this.#pushChunk({ bytes, onWritten });
     if (this.#chunkBytes >= LARGE_CAPACITY) this.flushInTurn();
     else this.#enqueue(LANE.MESSAGES);
   }
@@ -386,9 +385,7 @@ export class Output implements Borrower {
       return;
     }
     this.#finishChunk();
-    const chunks = this.#chunks;
-    this.#chunks = [];
-    this.#chunkBytes = 0;
+    const chunks = this.#takeChunks();
     if (chunks.length > 1) this.sink.cork();
     for (const { bytes, onWritten } of chunks) this.sink.write(bytes, onWritten);
     if (chunks.length > 1) this.sink.uncork();
@@ -399,8 +396,7 @@ export class Output implements Borrower {
     this.#closed = true;
     this.#setBuffer(EMPTY);
     this.#writePosition = 0;
-    for (const { onWritten } of this.#chunks.splice(0)) onWritten?.();
-    this.#chunkBytes = 0;
+    for (const { onWritten } of this.#takeChunks()) onWritten?.();
     this.#sharedPacket = undefined;
   }
 
@@ -422,7 +418,7 @@ export class Output implements Borrower {
       : Math.max(length, this.#expectsLargeWrite ? LARGE_CAPACITY : this.#writePosition + length);
     if (isLargest || neededBytes > LARGE_CAPACITY) {
       this.#finishChunk();
-      this.#setBuffer(this.#buffers.take(Math.max(length, this.#chunks.length > 0 ? LARGE_CAPACITY : 0)));
+      this.#setBuffer(this.#buffers.take(Math.max(length, this.#chunks !== undefined ? LARGE_CAPACITY : 0)));
       return;
     }
     const grown = this.#buffers.take(neededBytes);
@@ -439,9 +435,20 @@ export class Output implements Borrower {
 
   #finishChunk(): void {
     const chunk = this.#takeChunk();
-    if (chunk === undefined) return;
+    if (chunk !== undefined) this.#pushChunk(chunk);
+  }
+
+  #pushChunk(chunk: Chunk): void {
+    this.#chunks ??= [];
     this.#chunks.push(chunk);
     this.#chunkBytes += chunk.bytes.length;
+  }
+
+  #takeChunks(): readonly Chunk[] {
+    const chunks = this.#chunks ?? [];
+    this.#chunks = undefined;
+    this.#chunkBytes = 0;
+    return chunks;
   }
 
   /** Detaches the current buffer. Returns undefined if it is empty. */

@@ -242,9 +242,9 @@ describe('backpressure', () => {
     const [first, second] = [deferred(), deferred()];
     flow.add(first.promise, inbound(1, 1), 10);
     flow.add(second.promise, inbound(1, 2), 0);
-    unstored.waitForCapacity(undefined, () =>
-      flow.reject({ reasonCode: 0x90, message: 'no' }, inbound(1, 3)),
-    );
+    unstored.waitForCapacity(undefined, {
+      onInputTurn: () => flow.reject({ reasonCode: 0x90, message: 'no' }, inbound(1, 3)),
+    });
     second.settle({});
     first.settle({});
     await nextTurn();
@@ -271,7 +271,7 @@ describe('backpressure', () => {
     const unstored = new UnstoredBytes(10);
     let calls = 0;
     unstored.add(15);
-    unstored.waitForCapacity(undefined, () => calls++);
+    unstored.waitForCapacity(undefined, { onInputTurn: () => calls++ });
     unstored.remove(3);
     expect(calls).toBe(0);
     unstored.remove(5);

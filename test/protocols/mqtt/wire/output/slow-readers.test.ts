@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { Writable } from 'node:stream';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RECIPIENT_BYTES } from '../../../../../protocols/mqtt/copy-bytes.ts';
-import { KeepAlive } from '../../../../../protocols/mqtt/keep-alive.ts';
+import { KeepAlive, KeepAliveChecks } from '../../../../../protocols/mqtt/keep-alive.ts';
 import { ConnectionBuffers } from '../../../../../protocols/mqtt/wire/limits/connection-buffers.ts';
 import { InputBudget } from '../../../../../protocols/mqtt/wire/limits/input-budget.ts';
 import { OutputBudget, STALLED_OUTPUT_MS } from '../../../../../protocols/mqtt/wire/limits/output-budget.ts';
@@ -173,7 +173,7 @@ describe('the keep alive', () => {
     const { clock, send, advance } = fleet(4_000_000, { bufferBytes: 4_000_000 });
     const { output } = send('pump-7', randomBytes(bytes), bytesPerSecond);
     const onKeepAliveTimeout = vi.fn();
-    new KeepAlive(clock, 25_000, {
+    new KeepAlive(new KeepAliveChecks(clock), 25_000, {
       output,
       isReading: () => true,
       pollInput: async () => {},
