@@ -226,8 +226,9 @@ export interface MqttRetainedAdmin {
 export interface RetainedQuery extends NameQuery {
   /** Omits the messages that this principal may not read. */
   readonly principal?: Principal;
-  readonly filter: string;
-  /** Selects the messages that were written to this Kafka topic, even if it has been deleted. */
+  /** Undefined selects every topic, also those that begin with `$`, which `#` does not match. */
+  readonly filter: string | undefined;
+  /** Selects the messages of this Kafka topic, even if it has been deleted. Wildcards then also match `$`. */
   readonly topicId?: string | undefined;
   /** Limit on a page's total payload bytes. The message that reaches the limit is still included. */
   readonly bytesMax: number;

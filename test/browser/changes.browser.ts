@@ -1,5 +1,4 @@
 // Edge cases: state that changes behind the screen, and unusual records and addresses.
-import type { Route } from 'playwright-core';
 import { beforeAll, expect, it } from 'vitest';
 import { KafkaSocket } from '../helpers/kafka-socket.ts';
 import { api } from '../protocols/kafka/kafka-requests.ts';
@@ -64,17 +63,52 @@ it('keeps the properties of an MQTT message that is resent as a Kafka record', a
   expect(await site.api('topics/calls/records/0/1/forms')).toMatchObject({ kafka, mqtt: message });
 });
 
-it('tails a recreated topic from its start', async () => {
-  await ui.open('records', { topic: 'calls', live: '1' });
-  await ui.sees('Live 0 received');
-  const reconnection = new Promise<Route>((resolve) => void ui.page.route(/\/tail/, resolve));
-  await site.api('mqtt/publish', { topic: 'calls', payload: 'old' });
-  await ui.seesColumn(5, ['old']);
-  await fetch(`${site.hub.adminUrl}/api/v1/topics/calls`, { method: 'DELETE' });
-  await site.api('mqtt/publish', { topic: 'calls', payload: 'new' });
-  await (await reconnection).continue();
-  await ui.seesColumn(5, ['new']);
-  await ui.page.unrouteAll();
+it.each([1, 3])(
+  'tails a recreated topic of %i partitions from its start, with a notice',
+  async (partitions) => {
+    const topic = `again-${partitions}`;
+    await site.api('topics', { topic, partitions });
+    await ui.open('records', { topic, live: '1' });
+    await ui.sees('Live 0 received');
+    await site.api(`topics/${topic}/records`, { partition: 0, value: 'old' });
+    await ui.seesColumn(5, ['old']);
+    await ui.click('Pause');
+    await fetch(`${site.hub.adminUrl}/api/v1/topics/${topic}`, { method: 'DELETE' });
+    await site.api('topics', { topic, partitions: 1 });
+    for (const value of ['first', 'second']) await site.api(`topics/${topic}/records`, { value });
+    await ui.click('Resume');
+    await ui.sees('The topic was deleted and created again');
+    await ui.seesColumn(5, ['second', 'first']);
+    await ui.click('Pause');
+    await ui.click('Resume');
+    await ui.sees('Live 2 received');
+  },
+);
+
+it('serves seven live tails and another page in one browser', async () => {
+  const context = await ui.page.context().browser().newContext();
+  const open = async (address) => {
+    const page = await context.newPage();
+    await page.goto(`${site.hub.adminUrl}/#/${address}`);
+    return page;
+  };
+  const tails = [];
+  for (let index = 0; index < 7; index++) {
+    tails.push(await open('records?topic=calls&live=1'));
+    await tails[index].getByText('Live', { exact: true }).waitFor();
+  }
+  await site.api('mqtt/publish', { topic: 'calls', payload: 'for every tab' });
+  for (const page of tails) await page.getByText('for every tab').waitFor();
+  const topics = await open('topics');
+  await expect.poll(() => topics.locator('.row-link').allInnerTexts()).toContain('calls');
+  await context.close();
+});
+
+it('lists a retained message whose topic begins with $ under All', async () => {
+  await site.api('mqtt/publish', { topic: '$app/cfg', payload: 'on', retain: true });
+  await ui.open('mqtt', { tab: 'retained' });
+  await ui.sees('$app/cfg on');
+  expect((await site.api('mqtt/retained?filter=%23')).items).toEqual([]);
 });
 
 it('stops a search whose keys would exhaust the memory', async () => {

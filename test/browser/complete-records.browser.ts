@@ -43,17 +43,31 @@ it('downloads every match, with text keys also for large values', async () => {
   );
   expect(new Set(records.map(({ key }) => key))).toEqual(new Set(['plant/0']));
   await ui.sees('Saved 450 records');
-  await ui.open('records', { topic: 'plant', at: '5', key: 'plant/0' });
-  await ui.sees('5 records');
-  expect(linesOf(await ui.download('Download CSV'))).toHaveLength(1 + 450);
   await ui.click('Only the listed');
-  expect(linesOf(await ui.download('Download CSV'))).toHaveLength(1 + 5);
+  expect(linesOf(await ui.download('Download CSV'))).toHaveLength(1 + 200);
 });
+
+it.each([
+  ['last', { at: '3' }, ['1', '2', '3']],
+  ['time', { seek: 'time', at: '-1h' }, ['0', '1', '2', '3']],
+  ['offset', { seek: 'offset', at: '2' }, ['2', '3']],
+])(
+  'downloads the listed range of a search by %s, although the log has grown',
+  async (topic, params, values) => {
+    await send(topic, 4, (index) => ({ partition: 0, value: `${index}` }));
+    await ui.open('records', { topic, ...params });
+    await ui.sees(`${values.length} records`);
+    await send(topic, 2, () => ({ partition: 0, value: 'later' }));
+    expect(linesOf(await ui.download('Download NDJSON')).map((line) => JSON.parse(line).value)).toEqual(
+      values,
+    );
+  },
+);
 
 it('shows the progress of a long download, which can be cancelled', async () => {
   for (let index = 0; index < 20; index++) await send('long', 1, () => ({ value: 'x'.repeat(1_000_000) }));
-  await ui.open('records', { topic: 'long', at: '1' });
-  await ui.seesColumn(1, ['0:19']);
+  await ui.open('records', { topic: 'long', at: '20' });
+  await ui.sees('20 records');
   await ui.page.route(/cursor=/, () => undefined);
   await ui.click('Download NDJSON');
   await ui.sees('Reading: 17 records');

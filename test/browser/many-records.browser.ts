@@ -48,8 +48,8 @@ it('finds the last records, those before a time, and a single old match', async 
 });
 
 it('downloads all 50,000 matches', async () => {
-  await ui.open('records', { topic: 'plant', key: 'plant/7' });
-  await ui.sees('100 records');
+  await ui.open('records', { topic: 'plant', seek: 'offset', key: 'plant/7' });
+  await ui.sees('200 records');
   expect(
     String(await ui.download('Download CSV'))
       .trim()
@@ -70,4 +70,30 @@ it('accounts for every record of a burst in a tail', async () => {
     );
   };
   await expect.poll(counted).toBe(20_000);
+});
+
+it('lists the latest records after a long pause', async () => {
+  await ui.open('records', { topic: 't-0', live: '1' });
+  await ui.sees('Live 0 received');
+  await ui.click('Pause');
+  const messages = Array.from({ length: 30_000 }, (_, n) => ({ value: `${n}` }));
+  await (await site.producer()).send({ topic: 't-0', messages });
+  await ui.click('Resume');
+  await ui.sees('the latest 1,000 are listed');
+  const cells = await ui.page.locator('td:nth-child(5)').allInnerTexts();
+  expect(cells.slice(0, 3).map(Number)).toEqual([29_999, 29_998, 29_997]);
+});
+
+it('pages through a ranking', async () => {
+  await ui.open('topics', { sort: 'records', search: 't-1' });
+  const names = new Set();
+  for (const [page, rows] of [50, 50, 11].entries()) {
+    if (page > 0) await ui.click('Next');
+    await ui.sees(`Page ${page + 1}`);
+    const links = ui.page.locator('tbody .row-link');
+    await expect.poll(() => links.count()).toBe(rows);
+    for (const name of await links.allInnerTexts()) names.add(name);
+  }
+  expect(names.size).toBe(111);
+  await ui.sees('The order by name has all');
 });

@@ -1,4 +1,5 @@
 // The Plots screen, on a week of readings.
+import { text } from 'node:stream/consumers';
 import { beforeAll, expect, it } from 'vitest';
 import { Dashboard, HTML } from './dashboard.ts';
 import { Site } from './site.ts';
@@ -149,6 +150,35 @@ it("draws states from before the range, explains retention, and sends the browse
   await ui.open('plots', { ...WEEK, from: '-30d' });
   await ui.sees('polylog topics alter plant --config retention.ms=30d');
   await loaded();
+});
+
+it('gives a reader in another zone the same buckets, times, hidden lines and file', async () => {
+  const browser = ui.page.context().browser();
+  async function read(timezoneId, url, hiddenTopic) {
+    const page = await browser.newPage({ timezoneId });
+    await page.goto(url);
+    const button = page.getByRole('button', { name: 'Download CSV', disabled: false });
+    await button.waitFor();
+    if (hiddenTopic) await page.locator('.u-legend').getByText(hiddenTopic).click();
+    await page.locator('.u-off').waitFor();
+    const [download] = await Promise.all([page.waitForEvent('download'), button.click()]);
+    const plot = {
+      url: page.url(),
+      range: (await page.getByText('in steps of').textContent()).split(',')[0],
+      hidden: await page.locator('.u-off .u-label').allInnerTexts(),
+      csv: await text(await download.createReadStream()),
+    };
+    await page.close();
+    return plot;
+  }
+  const range = `from=${SPIKE_MS - 200 * 1440 * MINUTE_MS}&to=${SPIKE_MS}`;
+  const sent = await read(
+    'Asia/Kolkata',
+    `${site.hub.adminUrl}/#/plots?filter=plant/%2B/temp&${range}`,
+    'plant/7/temp',
+  );
+  expect(sent).toMatchObject({ range: expect.stringContaining('+05:30'), hidden: ['plant/7/temp'] });
+  expect(await read('America/St_Johns', sent.url)).toEqual(sent);
 });
 
 it('repeats a part that has reached the time limit', async () => {

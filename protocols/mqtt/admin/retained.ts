@@ -28,8 +28,11 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
     return hub.access.allowsMqtt(principal, operation, name, kafkaTopic);
   }
 
-  async function* matchingTopics(filter: string, topicId: string | undefined): AsyncGenerator<string> {
-    const walk = retained.walk(filter);
+  async function* matchingTopics(
+    filter: string | undefined,
+    topicId: string | undefined,
+  ): AsyncGenerator<string> {
+    const walk = retained.walk(filter ?? '#', filter === undefined || topicId !== undefined);
     for (let yieldAtStep = STEPS_PER_CHECK; !walk.ended;) {
       const topic = walk.next(yieldAtStep - walk.steps);
       if (topic !== undefined && (topicId === undefined || topic.entry?.source.topicId === topicId))
@@ -63,7 +66,7 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
 
   async function find(query: Parameters<MqttRetainedAdmin['find']>[0]): Promise<RetainedPage> {
     const { filter, limit, bytesMax, principal, topicId } = query;
-    if (hub.cluster.multiNode !== undefined) await retained.settled(retained.scopeOf(filter));
+    if (hub.cluster.multiNode !== undefined) await retained.settled(retained.scopeOf(filter ?? '#'));
     const page = new SmallestNames(limit + 1);
     const matches = nameMatcher(query);
     for await (const name of matchingTopics(filter, topicId))

@@ -53,7 +53,9 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget, limi
       tags: ['mqtt'],
       querystring: z.strictObject({
         ...pageQuery.shape,
-        filter: filterSchema.optional().meta({ description: 'An MQTT topic filter. Default: #.' }),
+        filter: filterSchema
+          .optional()
+          .meta({ description: 'An MQTT topic filter. Default: all topics, also those that begin with $.' }),
         topicId: topicIdSchema,
         valueEncoding: textEncoding
           .optional()
@@ -63,8 +65,8 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget, limi
     },
     handler: async (request, reply) => {
       const messaging = requireMessaging(target);
-      const { filter = '#', topicId, valueEncoding, ...paging } = request.query;
-      checkFilter(messaging.retained, filter);
+      const { filter, topicId, valueEncoding, ...paging } = request.query;
+      if (filter !== undefined) checkFilter(messaging.retained, filter);
       const query = {
         ...nameQuery(paging),
         filter,

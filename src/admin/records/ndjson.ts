@@ -27,6 +27,10 @@ const endSchema = z
       remainingOffsets: count
         .optional()
         .meta({ description: 'With `scanBytes`: the offsets left in the range.' }),
+      range: z
+        .string()
+        .optional()
+        .meta({ description: 'With `scanBytes`: a `cursor` that reads the range of this request again.' }),
       next: z.string().nullable().meta({ description: 'The next `cursor`; null at the end of the range.' }),
       warning: z
         .string()
@@ -116,15 +120,17 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
     // Also runs when the client disconnects.
     merge.close();
   }
-  const remainingSpans = merge.remainingSpans;
+  const { remainingSpans } = merge;
+  const { topicId, times, requestedSpans } = options;
+  const cursorOf = (spans: readonly PartitionSpan[]): string => writeRecordCursor(topicId, { spans, times });
   const end = {
     records,
     scannedBytes: options.bytesMax - budget.bytesLeft,
-    ...(options.requestedSpans && scanProgress(options.requestedSpans, remainingSpans)),
-    next:
-      remainingSpans.length === 0
-        ? null
-        : writeRecordCursor(options.topicId, { spans: remainingSpans, times: options.times }),
+    ...(requestedSpans && {
+      ...scanProgress(requestedSpans, remainingSpans),
+      range: cursorOf(requestedSpans),
+    }),
+    next: remainingSpans.length === 0 ? null : cursorOf(remainingSpans),
     warning: options.warning,
     ...(error === undefined ? {} : { error: { code: error.code, message: error.message } }),
   };

@@ -2,7 +2,7 @@
 
 import { PassThrough } from 'node:stream';
 import * as z from 'zod';
-import type { TopicView } from '../../../protocols/port/index.ts';
+import type { TopicView, Visibility } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import type { HttpAuthenticator } from '../auth/authenticator.ts';
 import { isStillAdmitted } from '../auth/guard.ts';
@@ -30,7 +30,7 @@ import { RecordReader } from '../records/reader.ts';
 import { requireCurrentTopic, selectPartitions } from '../topics/errors.ts';
 import { parseEventId, type TailPosition } from './position.ts';
 import { TailRateLimiter, type TailRates } from './rate-limit.ts';
-import { Tail } from './tail.ts';
+import { REACHED_END, Tail } from './tail.ts';
 
 const RATE_LIMITS: TailRates = {
   recordsPerSecond: 5000,
@@ -49,6 +49,9 @@ const tailQuery = z.strictObject({
     .meta({
       description: `Start position: ${POSITION_FORMS}. Default: end. Last-Event-ID takes precedence.`,
     }),
+  to: z.literal('end').optional().meta({
+    description: 'Ends the stream once it has reached the present end, for a client that polls.',
+  }),
   partition: partitionsQuery,
   ...filterQueries,
   ...encodingQueries,
@@ -63,6 +66,16 @@ const lastEventId = z.looseObject({
     .optional()
     .meta({ description: 'Resumes after this event ID: comma-separated partition:offset pairs.' }),
 });
+
+/** The present end offsets of the partitions that have records after the position. */
+function endsBeyond(position: TailPosition, topic: TopicView, upTo: Visibility): Map<number, number> {
+  const ends = new Map<number, number>();
+  for (const [partition, offset] of position) {
+    const end = visibleEndOffset(topic.partitions[partition]!, upTo);
+    if (end > offset) ends.set(partition, end);
+  }
+  return ends;
+}
 
 export function tailRoute(
   server: HttpServer,
@@ -111,6 +124,7 @@ export function tailRoute(
       const search = { hub, filter, reader, upTo: isolationToVisibility(query) };
       const position = await startPosition(topic, query, headers['last-event-id'], search);
       const currentTopic = refreshTopic(topic, position, query.partition === undefined);
+      const remainingEnds = query.to && endsBeyond(position, currentTopic, search.upTo);
       const output = new PassThrough();
       // The client may have disconnected during the offset lookups.
       if (reply.raw.destroyed) output.destroy();
@@ -119,6 +133,7 @@ export function tailRoute(
           hub,
           topic: currentTopic,
           position,
+          remainingEnds,
           filter,
           reader,
           output,
@@ -137,6 +152,7 @@ export function tailRoute(
         () => tails.delete(tail),
       );
       tails.add(tail);
+      if (remainingEnds?.size === 0) tail.end(REACHED_END);
       reply.raw.on('drain', () => tail.reportHeld());
       reply.header('x-accel-buffering', 'no');
       return sendStream(reply, 'text/event-stream; charset=utf-8', output);

@@ -30,6 +30,8 @@ export interface TailOptions {
   readonly topic: TopicView;
   /** The partitions to tail and their start offsets. */
   readonly position: TailPosition;
+  /** The offsets at which the stream ends, by partition. The tail removes those that it has reached. */
+  readonly remainingEnds: Map<number, number> | undefined;
   /** Also tails partitions that are added later. */
   readonly includesNewPartitions: boolean;
   readonly visibility: 'lastStable' | 'highWatermark';
@@ -61,6 +63,8 @@ const BUFFERED_BYTES_MAX = 1024 * 1024;
 /** A tail that is further behind than this asks the topic index for its MQTT filter. */
 const SCANNED_LAG_MAX = 1024;
 
+export const REACHED_END = 'the end was reached';
+
 export class Tail {
   readonly #options: TailOptions;
   readonly #topicJson: string;
@@ -83,7 +87,10 @@ export class Tail {
     this.#topicJson = JSON.stringify(topic.name);
     this.#onEnded = onEnded;
     this.#lastWriteAtMs = hub.clock.monotonic();
-    this.#sendEvent('start', JSON.stringify({ topic: topic.name, partitions: [...position.keys()] }));
+    this.#sendEvent(
+      'start',
+      JSON.stringify({ topic: topic.name, topicId: topic.topicId, partitions: [...position.keys()] }),
+    );
     for (const partitionIndex of position.keys()) {
       const partition = topic.partitions[partitionIndex];
       if (partition !== undefined) this.#tailPartition(partition);
@@ -105,7 +112,8 @@ export class Tail {
     this.#timer?.cancel();
     for (const tailer of this.#tailers.values()) tailer.close();
     const { output } = this.#options;
-    if (reason !== undefined) output.end(this.#formatEvent('end', JSON.stringify({ reason })));
+    if (reason !== undefined)
+      output.end(this.#droppedEvent() + this.#formatEvent('end', JSON.stringify({ reason })));
     else output.destroy();
     this.#onEnded();
   }
@@ -132,6 +140,7 @@ export class Tail {
       onSkip: (fromOffset, toOffset) => {
         position.set(partitionIndex, toOffset);
         this.#sendEvent('skipped', JSON.stringify({ partition: partitionIndex, fromOffset, toOffset }));
+        this.#advance(partitionIndex, toOffset);
       },
       onError: (code, message) =>
         this.#sendEvent('error', JSON.stringify({ partition: partitionIndex, code, message })),
@@ -185,8 +194,17 @@ export class Tail {
       if (this.#canSend(text.length)) text += this.#recordEvent(partition, cursor);
       else this.#dropRecord(partition, cursor);
     }
-    this.#options.position.set(partition, range.nextOffset);
+    this.#advance(partition, range.nextOffset, text);
+  }
+
+  /** Sends the last events before an offset, and ends the stream if no partition has more to send. */
+  #advance(partition: number, offset: number, text = ''): void {
+    const { position, remainingEnds } = this.#options;
+    position.set(partition, offset);
     this.#write(text);
+    if (remainingEnds === undefined) return;
+    if (offset >= (remainingEnds.get(partition) ?? 0)) remainingEnds.delete(partition);
+    if (remainingEnds.size === 0) this.end(REACHED_END);
   }
 
   async #queueRange(partition: number, cursor: RecordCursor, range: RecordRange): Promise<void> {
@@ -225,10 +243,7 @@ export class Tail {
       if (!this.#isEnded) text += this.#recordEvent(partition, cursor, members);
     }
     this.#waitingBytes -= range.end - range.start;
-    if (!this.#isEnded) {
-      this.#options.position.set(partition, range.nextOffset);
-      this.#write(text);
-    }
+    if (!this.#isEnded) this.#advance(partition, range.nextOffset, text);
   }
 
   /** Calls `onHeld`. */

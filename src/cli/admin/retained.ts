@@ -35,10 +35,10 @@ export function addRetainedCommands(cli: CommandLine): void {
     'retained list',
     "retained list 'plant/+/temp' --output json | jq -r .value",
   ])
-    .argument('[filter]', 'topic filter', '#')
+    .argument('[filter]', 'topic filter; default: all topics')
     .option(...TOPIC_ID_OPTION)
     .action(
-      adminAction(cli, (admin, options: RetainedOptions, filter: string) =>
+      adminAction(cli, (admin, options: RetainedOptions, filter: string | undefined) =>
         printItems(
           io,
           options,

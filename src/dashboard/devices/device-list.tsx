@@ -1,10 +1,9 @@
 import type { DeviceItem, DeviceList as DevicePage } from '../../admin/mqtt/device-schemas.ts';
-import { useApi, useDebounced } from '../api/hooks.ts';
 import { formatCount, formatQueued } from '../format/numbers.ts';
 import { link, setParams, useParams, withQuery } from '../state/route.ts';
 import { Segmented } from '../ui/controls.tsx';
 import { Badge, Card, PageHeader, Stat } from '../ui/layout.tsx';
-import { Pager, SearchBox, usePaging } from '../ui/paged-table.tsx';
+import { SearchBox, usePagedList } from '../ui/paged-table.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
 import { AddDevice } from './add-device.tsx';
@@ -81,12 +80,8 @@ function State({ device }: { device: DeviceItem }) {
 }
 
 export function DeviceList() {
-  const params = useParams<'state' | 'sort' | 'search'>();
-  const { state, sort = 'name' } = params;
-  const search = useDebounced(params.search);
-  const listUrl = withQuery('mqtt/devices', { state, sort, search });
-  const paging = usePaging(listUrl);
-  const page = useApi<DevicePage>(withQuery(listUrl, { cursor: paging.cursors.at(-1) }));
+  const { state, sort = 'name' } = useParams<'state' | 'sort'>();
+  const { page, search, pager } = usePagedList<DevicePage>(withQuery('mqtt/devices', { state, sort }));
   const hasLogins = useHasDeviceLogins();
   const totals = page.data?.totals;
   const actions = (
@@ -155,7 +150,7 @@ export function DeviceList() {
             />
           )}
         </Loaded>
-        <Pager {...paging} next={page.data?.next} />
+        {pager}
       </Card>
     </>
   );

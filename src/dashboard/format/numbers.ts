@@ -32,22 +32,35 @@ export function formatBytes(bytes: number): string {
 }
 
 /** Formats a time as `2026-09-01 14:30:00 +02:00`, which every time field accepts. */
-export function formatTime(timeMs: number | null, precision: 's' | 'ms' = 's'): string {
-  return `${formatLocalTime(timeMs, precision)} ${formatZone(timeMs)}`.trimEnd();
+export function formatTime(timeMs: number | null, precision: 's' | 'ms' = 's', timeZone?: string): string {
+  return `${formatLocalTime(timeMs, precision, timeZone)} ${formatZone(timeMs, timeZone)}`.trimEnd();
 }
 
-/** The browser's offset at that time, as `+02:00` or `UTC`. Empty if the time is not a date. */
-export function formatZone(timeMs: number | null): string {
-  const minutes = timeMs === null || timeMs < 0 ? Number.NaN : -new Date(timeMs).getTimezoneOffset();
+/** Minutes east of UTC. Without a `timeZone`, they are the browser's. */
+function offsetOf(timeMs: number, timeZone: string | undefined): number {
+  const date = new Date(timeMs);
+  if (timeZone === undefined) return -date.getTimezoneOffset();
+  const text = date.toLocaleString('en-US', { timeZone, timeZoneName: 'longOffset' });
+  const [, sign = '', hours = 0, minutes = 0] = /GMT([+-])(\d+):(\d+)/.exec(text) ?? [];
+  return Number(sign + hours) * 60 + Number(sign + minutes);
+}
+
+/** The offset at that time, as `+02:00` or `UTC`. Empty if the time is not a date. */
+export function formatZone(timeMs: number | null, timeZone?: string): string {
+  const minutes = timeMs === null || timeMs < 0 ? Number.NaN : offsetOf(timeMs, timeZone);
   if (Number.isNaN(minutes)) return '';
   if (minutes === 0) return 'UTC';
   return (minutes < 0 ? '-' : '+') + new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
 }
 
 /** Formats local time without its zone. Producers can set timestamps beyond the range of Date. */
-export function formatLocalTime(timeMs: number | null, precision: 's' | 'ms' = 's'): string {
+export function formatLocalTime(
+  timeMs: number | null,
+  precision: 's' | 'ms' = 's',
+  timeZone?: string,
+): string {
   if (timeMs === null || timeMs < 0) return '–';
-  const local = new Date(timeMs - new Date(timeMs).getTimezoneOffset() * 60_000);
+  const local = new Date(timeMs + offsetOf(timeMs, timeZone) * 60_000);
   if (Number.isNaN(local.getTime())) return String(timeMs);
   return local
     .toISOString()

@@ -5,7 +5,7 @@ import { formatTime } from './numbers.ts';
 
 const FORMS = 'Use a form such as -24h, 2026-09-01 14:30 or now.';
 /** Not every supported browser has Temporal. A Date reads text without a zone as local time. */
-const BROWSER_ZONE: LocalZone = {
+export const BROWSER_ZONE: LocalZone = {
   get name() {
     return new Intl.DateTimeFormat().resolvedOptions().timeZone;
   },

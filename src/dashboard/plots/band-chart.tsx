@@ -16,6 +16,9 @@ const DRAG_PIXELS_MIN = 4;
 interface Props {
   plot: Plot;
   series: readonly Series[];
+  /** The topics whose lines are switched off. */
+  hidden: readonly string[];
+  onHide(topics: string[]): void;
   onZoom(range: Range): void;
 }
 
@@ -38,11 +41,11 @@ export function BandChart(props: Props) {
       observer.disconnect();
       chart.destroy();
     };
-  }, [currentTheme, props.series]);
+  }, [currentTheme, props.series, props.hidden.join('\n')]);
   return <figure ref={container} class="chart" aria-label="History" />;
 }
 
-function chartOptions({ plot, series, onZoom }: Props, element: HTMLElement): uPlot.Options {
+function chartOptions({ plot, series, hidden, onHide, onZoom }: Props, element: HTMLElement): uPlot.Options {
   const style = getComputedStyle(element);
   const color = (name: string) => style.getPropertyValue(`--${name}`);
   const axis = {
@@ -54,6 +57,7 @@ function chartOptions({ plot, series, onZoom }: Props, element: HTMLElement): uP
   const shownOf = (chart: uPlot) => series.filter((_, index) => chart.series[index + 1]!.show);
   return {
     ms: 1,
+    tzDate: (timeMs) => uPlot.tzDate(new Date(timeMs), plot.timeZone),
     width: element.clientWidth,
     height: HEIGHT,
     padding: [8, 32, 0, 0],
@@ -72,7 +76,7 @@ function chartOptions({ plot, series, onZoom }: Props, element: HTMLElement): uP
         ...axis,
         size: 40,
         space: 90,
-        values: (_chart, ticks, _axis, _space, stepMs) => tickLabels(ticks, stepMs),
+        values: (_chart, ticks, _axis, _space, stepMs) => tickLabels(ticks, stepMs, plot.timeZone),
       },
       {
         ...axis,
@@ -83,12 +87,14 @@ function chartOptions({ plot, series, onZoom }: Props, element: HTMLElement): uP
     series: [
       {
         label: 'Time',
-        value: (_chart, timeMs) => (timeMs ? formatTime(timeMs, plot.stepMs < 1000 ? 'ms' : 's') : ''),
+        value: (_chart, timeMs) =>
+          timeMs ? formatTime(timeMs, plot.stepMs < 1000 ? 'ms' : 's', plot.timeZone) : '',
       },
       ...series.map(({ topic, points }, index): uPlot.Series => {
         const byTime = new Map(points.map((point) => [point.timeMs, point]));
         return {
           label: shorten(topic, LABEL_CHARACTERS),
+          show: !hidden.includes(topic),
           stroke: color(`series-${index}`),
           paths: () => null,
           points: { show: false },
@@ -101,6 +107,10 @@ function chartOptions({ plot, series, onZoom }: Props, element: HTMLElement): uP
     ],
     hooks: {
       drawSeries: [(chart, index) => draw(chart, plot, series[index - 1]!, color(`series-${index - 1}`))],
+      setSeries: [
+        (chart) =>
+          onHide(series.filter((_, index) => !chart.series[index + 1]!.show).map(({ topic }) => topic)),
+      ],
       setSelect: [
         (chart) => {
           const { left, width } = chart.select;
@@ -165,8 +175,8 @@ function pointLabel(point: SeriesPoint | undefined): string {
 }
 
 /** The first tick, and the first of each day, also show the date. */
-function tickLabels(ticks: readonly number[], stepMs: number): string[] {
-  const times = ticks.map((tick) => formatLocalTime(Math.round(tick), 'ms'));
+function tickLabels(ticks: readonly number[], stepMs: number, timeZone: string): string[] {
+  const times = ticks.map((tick) => formatLocalTime(Math.round(tick), 'ms', timeZone));
   return times.map((time, index) => {
     const date = time.slice(0, 10);
     if (stepMs >= 86_400_000) return date;

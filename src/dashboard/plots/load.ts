@@ -23,12 +23,15 @@ export interface PlotQuery {
   readonly from: string;
   readonly to: string;
   readonly kafkaTopic: string | undefined;
+  /** Buckets and printed times follow this zone. */
+  readonly timeZone: string;
 }
 
 export interface Plot extends Range, Limits {
   /** By the hub's clock. */
   readonly nowMs: number;
   readonly stepMs: number;
+  readonly timeZone: string;
   readonly series: readonly Series[];
   readonly notNumbers: number;
   /** The reasons why parts are incomplete. */
@@ -41,7 +44,7 @@ export interface Plot extends Range, Limits {
 export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGenerator<Plot> {
   const filters = new URLSearchParams(query.filters.map((filter) => ['filter', filter]));
   const { field, kafkaTopic } = query;
-  let { timeZone } = new Intl.DateTimeFormat().resolvedOptions();
+  let { timeZone } = query;
   async function request(range: Query): Promise<SeriesResponse> {
     const path = withQuery(`series?${filters}`, { field: field || '*', kafkaTopic, timeZone, ...range });
     for (let attempt = 1; ; attempt++) {
@@ -53,7 +56,7 @@ export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGen
   const requestRange = () => request({ from: 'earliest', rangeOnly: true });
   const stored = await requestRange().catch((error: unknown) => {
     if (!(error instanceof ApiError && error.message.startsWith('timeZone:'))) throw error;
-    // The browser's zone can be Etc/Unknown, or newer than the hub's time zone database.
+    // The zone can be Etc/Unknown, or newer than the hub's time zone database.
     timeZone = 'UTC';
     return requestRange();
   });
@@ -70,6 +73,7 @@ export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGen
     toMs,
     nowMs: stored.toMs,
     stepMs,
+    timeZone,
     series: [],
     notNumbers: 0,
     partialMessages: [],

@@ -4,6 +4,7 @@ import { CSV_CONTENT_TYPE } from '../../admin/csv.ts';
 import { seriesCsv } from '../../admin/series/csv.ts';
 import { reloadAll, revision } from '../api/client.ts';
 import { formatTime, plural, shorten } from '../format/numbers.ts';
+import { BROWSER_ZONE } from '../format/times.ts';
 import { LINES_MAX, rankOf } from '../records/measurements.ts';
 import { linkWith, navigate, setParams, useParams } from '../state/route.ts';
 import { useStore } from '../state/store.ts';
@@ -41,7 +42,7 @@ function usePlot(query: PlotQuery) {
 
 export function PlotResults({ query }: { query: PlotQuery }) {
   const { plot, outcome, stop } = usePlot(query);
-  const { show } = useParams<'show'>();
+  const { show, hide = '' } = useParams<'show' | 'hide'>();
   const fields = useMemo(() => fieldsOf(plot?.series ?? []), [plot]);
   const field = show !== undefined && fields.includes(show) ? show : fields[0];
   const series = useMemo(() => plot?.series.filter((one) => nameOf(one) === field) ?? [], [plot, field]);
@@ -54,6 +55,7 @@ export function PlotResults({ query }: { query: PlotQuery }) {
   if (plot === undefined) return failure || <Loading />;
   const isRunning = outcome === 'running';
   const { fromMs, toMs, loadedParts, parts, notNumbers, retention, previousFromMs } = plot;
+  const timeText = (timeMs: number): string => formatTime(timeMs, 's', plot.timeZone);
   const marginMs = (toMs - fromMs) / 2;
   const endMs = Math.min(toMs + marginMs, Math.max(toMs, Date.now()));
   const reasons = [...plot.partialMessages];
@@ -63,7 +65,8 @@ export function PlotResults({ query }: { query: PlotQuery }) {
       <header>
         <div class="row">
           <span class="muted" role="status">
-            {formatTime(fromMs)} to {formatTime(toMs)}, in steps of {formatStep(plot.stepMs)}
+            {timeText(fromMs)} to {timeText(toMs)}, in steps of {formatStep(plot.stepMs)}
+            {plot.timeZone !== BROWSER_ZONE.name && `, in ${plot.timeZone}`}
           </span>
           {isRunning && <progress aria-label="Plot progress" value={loadedParts} max={parts} />}
           {isRunning && <Button onClick={stop}>Stop</Button>}
@@ -102,7 +105,7 @@ export function PlotResults({ query }: { query: PlotQuery }) {
       {retention && (
         <div class="notice">
           <p>
-            Retention keeps no readings before {formatTime(retention.startMs)}.{' '}
+            Retention keeps no readings before {timeText(retention.startMs)}.{' '}
             {retention.suggestedDays === undefined ? (
               'A size limit, a deletion or an earlier setting has removed them.'
             ) : (
@@ -139,7 +142,13 @@ export function PlotResults({ query }: { query: PlotQuery }) {
       )}
       {series.length > 0 ? (
         <>
-          <BandChart plot={plot} series={drawn} onZoom={(range) => setParams(rangeParams(range))} />
+          <BandChart
+            plot={plot}
+            series={drawn}
+            hidden={hide.split('\n')}
+            onHide={(topics) => navigate(linkWith({ hide: topics.join('\n') }), 'replaceState')}
+            onZoom={(range) => setParams(rangeParams(range))}
+          />
           <small>
             Lines are averages, and bands reach from minimum to maximum. A value holds until the next reading,
             and is dashed during a long silence. Drag across the chart to zoom.
@@ -156,7 +165,7 @@ export function PlotResults({ query }: { query: PlotQuery }) {
         </Empty>
       )}
       {previousFromMs !== undefined && (
-        <small>Values that were last reported before {formatTime(previousFromMs)} may be missing.</small>
+        <small>Values that were last reported before {timeText(previousFromMs)} may be missing.</small>
       )}
       {notNumbers > 0 && <small>Left out: {plural(notNumbers, 'message')} without a number.</small>}
     </Card>

@@ -1,9 +1,9 @@
 // The Plots screen. The URL holds the whole query, with one line of `filter` per MQTT filter.
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { checkTopicFilter } from '../format/mqtt-topics.ts';
-import { fromAddressTime, toAddressTime } from '../format/times.ts';
+import { BROWSER_ZONE, fromAddressTime, toAddressTime } from '../format/times.ts';
 import { UNPLOTTED_FILTERS } from '../records/query.ts';
-import { link, setParams, useParams } from '../state/route.ts';
+import { link, linkWith, navigate, setParams, useParams } from '../state/route.ts';
 import { Button, Input, Segmented, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { Card, PageHeader } from '../ui/layout.tsx';
@@ -25,9 +25,20 @@ const RANGES = {
 
 export function Plots() {
   const params = useParams();
-  const { filter = '', field = '', from = '', to = 'now', kafkaTopic } = params;
-  const query: PlotQuery = { filters: filter.split('\n').filter(Boolean), field, from, to, kafkaTopic };
+  const { filter = '', field = '', from = '', to = 'now', kafkaTopic, timeZone = BROWSER_ZONE.name } = params;
+  const query: PlotQuery = {
+    filters: filter.split('\n').filter(Boolean),
+    field,
+    from,
+    to,
+    kafkaTopic,
+    timeZone,
+  };
   const [loads, setLoads] = useState(0);
+  // The address names the zone, so that a copy of it gives the same buckets anywhere.
+  useLayoutEffect(() => {
+    if (filter && !params['timeZone']) navigate(linkWith({ timeZone }), 'replaceState');
+  }, [params]);
   const ignored = UNPLOTTED_FILTERS.flatMap((name) => (params[name] ? `${name}: ${params[name]}` : []));
   return (
     <>

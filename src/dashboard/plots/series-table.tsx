@@ -68,7 +68,7 @@ export function SeriesTable({ plot, series }: { plot: Plot; series: readonly Ser
           class: 'number optional',
           cell: (row) =>
             formatReading(lastValueOf(row)) +
-            (row.points.length === 0 ? ` since ${formatTime(row.previous!.timeMs)}` : ''),
+            (row.points.length === 0 ? ` since ${formatTime(row.previous!.timeMs, 's', plot.timeZone)}` : ''),
         },
       ]}
     />

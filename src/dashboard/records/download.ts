@@ -4,7 +4,7 @@ import { RECORD_CSV_HEADER, recordCsvRow } from '../../admin/record-csv.ts';
 import type { LogRecord } from '../api/types.ts';
 import type { Query } from '../state/route.ts';
 import { saveFile } from '../ui/save-file.ts';
-import { boundsOf, type RecordQuery, recordId } from './query.ts';
+import { type RecordQuery, recordId } from './query.ts';
 import { readStep } from './scan.ts';
 
 /** CSV is as `polylog consume --format csv --decode` prints it, and NDJSON as the API accepts it back. */
@@ -28,18 +28,19 @@ export interface DownloadProgress {
 
 interface DownloadOptions {
   readonly format: DownloadFormat;
-  /** Restricts the download to these records, which are read again because a list truncates values. */
-  readonly only: readonly LogRecord[] | undefined;
+  /** The cursor of a search, or listed records, which are read again because a list truncates values. */
+  readonly selection: string | readonly LogRecord[];
   readonly signal: AbortSignal;
   onProgress(progress: DownloadProgress): void;
 }
 
-/** Saves every match of the query. A download that fails or is aborted saves nothing. */
+/** A download that fails or is aborted saves nothing. */
 export async function download(query: RecordQuery, options: DownloadOptions): Promise<void> {
-  const { format, only, signal, onProgress } = options;
+  const { format, selection, signal, onProgress } = options;
   const { type, header, row } = FORMATS[format];
-  const ids = only && new Set(only.map(recordId));
-  const ranges = only ? rangesOf(only) : [boundsOf(query)];
+  const isSearch = typeof selection === 'string';
+  const ids = isSearch ? undefined : new Set(selection.map(recordId));
+  const ranges: Query[] = isSearch ? [{ cursor: selection }] : rangesOf(selection);
   const parts = [new Blob([header])];
   const progress = { records: 0, bytes: 0, share: undefined as number | undefined };
   function append(records: LogRecord[]) {
@@ -52,7 +53,7 @@ export async function download(query: RecordQuery, options: DownloadOptions): Pr
   }
   for (const [index, range] of ranges.entries()) {
     let scanned = 0;
-    let cursor: string | undefined;
+    let cursor = range['cursor'];
     do {
       const end = await readStep(query, { ...range, cursor }, signal, append);
       scanned += end.scannedOffsets;

@@ -8,7 +8,15 @@ import type { RecordQuery } from './query.ts';
 
 const SCOPES = { all: 'All matches', listed: 'Only the listed' };
 
-export function Downloads({ query, listed }: { query: RecordQuery; listed: readonly LogRecord[] }) {
+export function Downloads({
+  query,
+  listed,
+  range,
+}: {
+  query: RecordQuery;
+  listed: readonly LogRecord[];
+  range: string | undefined;
+}) {
   const [scope, setScope] = useState<keyof typeof SCOPES>('all');
   const [running, setRunning] = useState<AbortController>();
   const [progress, setProgress] = useState<DownloadProgress>();
@@ -20,8 +28,8 @@ export function Downloads({ query, listed }: { query: RecordQuery; listed: reado
     setError(undefined);
     setProgress({ records: 0, bytes: 0 });
     try {
-      const only = scope === 'listed' ? listed : undefined;
-      await download(query, { format, only, signal: abort.signal, onProgress: setProgress });
+      const selection = scope === 'all' && range !== undefined ? range : listed;
+      await download(query, { format, selection, signal: abort.signal, onProgress: setProgress });
     } catch (thrown) {
       setProgress(undefined);
       if (!abort.signal.aborted) setError(thrown as Error);
@@ -32,12 +40,14 @@ export function Downloads({ query, listed }: { query: RecordQuery; listed: reado
   return (
     <>
       <div class="row">
-        <Segmented<keyof typeof SCOPES>
-          label="Records to download"
-          options={SCOPES}
-          value={scope}
-          onChange={setScope}
-        />
+        {range !== undefined && (
+          <Segmented<keyof typeof SCOPES>
+            label="Records to download"
+            options={SCOPES}
+            value={scope}
+            onChange={setScope}
+          />
+        )}
         {(['csv', 'ndjson'] as const).map((format) => (
           <Button key={format} kind="quiet" disabled={running !== undefined} onClick={() => start(format)}>
             Download {format.toUpperCase()}

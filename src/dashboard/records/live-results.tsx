@@ -1,9 +1,9 @@
-import { useLayoutEffect, useMemo, useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 import { formatCount } from '../format/numbers.ts';
 import { Button } from '../ui/controls.tsx';
 import { Badge } from '../ui/layout.tsx';
 import { Empty, Failure } from '../ui/states.tsx';
-import { queryUrl, type RecordQuery } from './query.ts';
+import type { RecordQuery } from './query.ts';
 import { RecordList } from './record-list.tsx';
 import { Tail } from './tail.ts';
 
@@ -11,8 +11,7 @@ import { Tail } from './tail.ts';
 const RENDER_MS = 250;
 
 export function LiveResults({ query, valueBytesMax }: { query: RecordQuery; valueBytesMax: number }) {
-  const url = queryUrl(query, 'tail', { valueBytesMax });
-  const tail = useMemo(() => new Tail(url), [url]);
+  const [tail] = useState(() => new Tail(query, valueBytesMax));
   const [isPaused, setPaused] = useState(false);
   const [, setRendered] = useState('');
   // A layout effect stops the stream at once on Pause, instead of after the next paint.
@@ -20,10 +19,7 @@ export function LiveResults({ query, valueBytesMax }: { query: RecordQuery; valu
     if (isPaused) return undefined;
     const abort = new AbortController();
     void tail.follow(abort.signal);
-    const timer = setInterval(
-      () => setRendered([tail.received, tail.dropped, tail.deleted, tail.isConnected, tail.error].join()),
-      RENDER_MS,
-    );
+    const timer = setInterval(() => setRendered(Object.values(tail).join()), RENDER_MS);
     return () => {
       abort.abort();
       clearInterval(timer);
@@ -34,8 +30,13 @@ export function LiveResults({ query, valueBytesMax }: { query: RecordQuery; valu
   return (
     <>
       {tail.error && <Failure error={tail.error} />}
+      {tail.isRecreated && (
+        <div class="notice">
+          The topic was deleted and created again. The list has the records of the new topic.
+        </div>
+      )}
       <RecordList
-        query={{ ...query, seek: 'last', to: '' }}
+        query={query}
         records={records}
         empty={<Empty title="Waiting for records">New records appear here as they arrive.</Empty>}
       >
@@ -45,7 +46,9 @@ export function LiveResults({ query, valueBytesMax }: { query: RecordQuery; valu
           {formatCount(tail.received)} received
           {tail.dropped > 0 && `, ${formatCount(tail.dropped)} skipped by the rate limit`}
           {tail.deleted > 0 && `, ${formatCount(tail.deleted)} deleted before they were read`}
-          {tail.received > records.length && `; the latest ${formatCount(records.length)} are listed`}
+          {tail.hasLatest &&
+            tail.received + tail.dropped > records.length &&
+            `; the latest ${formatCount(records.length)} are listed`}
         </span>
       </RecordList>
     </>

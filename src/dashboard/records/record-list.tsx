@@ -15,15 +15,20 @@ import { RecordPlot } from './record-plot.tsx';
 
 const KEY_CHARACTERS = 160;
 
-/** @param children the status of the search or tail */
+/**
+ * @param range the cursor of the whole search, if the list can have further pages
+ * @param children the status of the search or tail
+ */
 export function RecordList({
   query,
   records,
+  range,
   empty,
   children,
 }: {
   query: RecordQuery;
   records: readonly LogRecord[];
+  range?: string | undefined;
   empty: ComponentChildren;
   children: ComponentChildren;
 }) {
@@ -47,7 +52,7 @@ export function RecordList({
           />
         </div>
       </header>
-      <Downloads query={query} listed={records} />
+      <Downloads query={query} listed={records} range={range} />
       {params.plot && <RecordPlot records={records} view={view} />}
       <Table<LogRecord>
         rows={records}

@@ -12,6 +12,8 @@ import { EMPTY_SCAN, scanRecords } from './scan.ts';
 
 function useScan(query: RecordQuery, cursor: string | undefined, valueBytesMax: number) {
   const [scan, setScan] = useState(EMPTY_SCAN);
+  // The range of the first page is that of the whole search.
+  const [range, setRange] = useState<string>();
   const [outcome, setOutcome] = useState<'running' | 'done' | 'stopped' | Error>('running');
   const currentRevision = useStore(revision);
   const abort = useMemo(() => new AbortController(), [cursor, valueBytesMax, currentRevision]);
@@ -19,7 +21,10 @@ function useScan(query: RecordQuery, cursor: string | undefined, valueBytesMax: 
     async function run() {
       setScan(EMPTY_SCAN);
       setOutcome('running');
-      for await (const step of scanRecords(query, { cursor, valueBytesMax }, abort.signal)) setScan(step);
+      for await (const step of scanRecords(query, { cursor, valueBytesMax }, abort.signal)) {
+        setScan(step);
+        if (cursor === undefined) setRange(step.range);
+      }
       setOutcome('done');
     }
     run().catch((error: Error) => abort.signal.aborted || setOutcome(error));
@@ -29,12 +34,12 @@ function useScan(query: RecordQuery, cursor: string | undefined, valueBytesMax: 
     abort.abort();
     setOutcome('stopped');
   }
-  return { ...scan, outcome, stop };
+  return { ...scan, range, outcome, stop };
 }
 
 export function ScanResults({ query, valueBytesMax }: { query: RecordQuery; valueBytesMax: number }) {
   const paging = usePaging(query.topic);
-  const { records, scannedOffsets, remainingOffsets, next, warning, outcome, stop } = useScan(
+  const { records, scannedOffsets, remainingOffsets, next, range, warning, outcome, stop } = useScan(
     query,
     paging.cursors.at(-1),
     valueBytesMax,
@@ -51,7 +56,7 @@ export function ScanResults({ query, valueBytesMax }: { query: RecordQuery; valu
       {outcome instanceof Error && <Failure error={outcome} onRetry={reloadAll} />}
       {warning && <div class="notice">{toSentence(warning)}</div>}
       {(records.length > 0 || !(outcome instanceof Error)) && (
-        <RecordList query={query} records={records} empty={isRunning ? <Loading /> : empty}>
+        <RecordList query={query} records={records} range={range} empty={isRunning ? <Loading /> : empty}>
           <strong>
             {plural(records.length, 'record')}
             {(next || paging.cursors.length > 0) && !isRunning && ' on this page'}

@@ -16,11 +16,13 @@ const METADATA_CHARACTERS_MAX = 64 * 1024 * 1024;
 const WIDENING_FACTOR = 10;
 const DATE_MS_MAX = Date.UTC(9999, 0);
 
-/** The trailer of a request with `scanBytes`, which always has both counts. */
-type End = RecordsEnd & { scannedOffsets: number; remainingOffsets: number };
+/** The trailer of a request with `scanBytes`, which always has both counts and the range. */
+type End = RecordsEnd & { scannedOffsets: number; remainingOffsets: number; range: string };
 
 export interface Scan extends Pick<End, 'scannedOffsets' | 'remainingOffsets' | 'next' | 'warning'> {
   records: LogRecord[];
+  /** A cursor for the offsets and times that the search covers. "Last N" has none, because all of it is listed. */
+  range?: string | undefined;
 }
 
 export const EMPTY_SCAN: Scan = { records: [], scannedOffsets: 0, remainingOffsets: 0, next: null };
@@ -77,7 +79,7 @@ async function* scanLast(
     const range = { ...extra, from: -window, countFrom: 'to' };
     let scan = EMPTY_SCAN;
     for await (scan of scanRange(query, range, { keep: 'last', count, onRecord }, signal)) {
-      yield { ...scan, records: scan.records.toReversed(), next: null };
+      yield { ...scan, records: scan.records.toReversed(), next: null, range: undefined };
     }
     const oldestMs = Math.min(DATE_MS_MAX, ...scan.records.map(({ timestampMs }) => timestampMs));
     const oldest =
@@ -115,6 +117,7 @@ async function* scanRange(
   let records: LogRecord[] = [];
   let scannedOffsets = 0;
   let warning: string | undefined;
+  let range: string | undefined;
   for (let cursor = extra['cursor']; ;) {
     const limit = keep === 'first' ? count - records.length : undefined;
     const end = await readStep(query, { ...extra, cursor, limit }, signal, (chunk) => {
@@ -124,13 +127,14 @@ async function* scanRange(
       }
     });
     warning ??= end.warning;
+    range ??= end.range;
     scannedOffsets += end.scannedOffsets;
     records = records.slice(-count);
     if (metadataCharacters(records) > METADATA_CHARACTERS_MAX)
       throw new Error(
         'The keys and headers are too large to list. Use Last N with a lower count, or a filter.',
       );
-    yield { ...end, records: [...records], scannedOffsets, warning };
+    yield { ...end, records: [...records], scannedOffsets, warning, range };
     if (end.next === null || (keep === 'first' && records.length === count)) return;
     cursor = end.next;
   }

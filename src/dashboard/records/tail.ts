@@ -1,19 +1,22 @@
-// Follows a topic's event stream with bounded memory. Only the records that get displayed are parsed.
+// Follows a topic with bounded memory. Only the records that get displayed are parsed.
+// It polls, because a browser opens only six connections to a host, which open streams would use up.
 import { ApiError, request, splitBody } from '../api/client.ts';
 import type { LogRecord } from '../api/types.ts';
-import { withQuery } from '../state/route.ts';
+import { queryUrl, type RecordQuery } from './query.ts';
+import { scanRecords } from './scan.ts';
 
 const RECORDS_KEPT = 1000;
 const CHARACTERS_KEPT = 32 * 1024 * 1024;
-/** After a reconnection, each partition's backlog arrives in one piece, so timestamps give the order for this long. */
-const CATCH_UP_MS = 5000;
-const RECONNECT_MS = 1000;
+const POLL_MS = 400;
+/** Ends a request on a link that has died silently. The next one resumes after the last event. */
+const TIMEOUT_MS = 20_000;
 const EVENT = /^(?:id: ([^\n]*)\n)?event: (\w+)\ndata: /;
 const POSITION = /"partition":(\d+),"offset":(\d+),"timestampMs":(-?\d+)/;
 
 interface Entry {
   readonly line: string;
-  /** Never falls within a partition, so sorting by it keeps the order of the offsets. */
+  readonly poll: number;
+  /** Orders the partitions within a poll. It never falls within a partition, which keeps the order of the offsets. */
   readonly orderMs: number;
   record?: LogRecord;
 }
@@ -24,18 +27,23 @@ export class Tail {
   dropped = 0;
   /** Offsets that retention deleted before the tail reached them. */
   deleted = 0;
+  /** False while dropped records may be newer than the listed ones. */
+  hasLatest = true;
+  /** Whether another topic with the same name has replaced the one that the tail began with. */
+  isRecreated = false;
   isConnected = false;
   error: Error | undefined;
-  readonly #url: string;
+  readonly #query: RecordQuery;
+  readonly #valueBytesMax: number;
+  #topicId: string | undefined;
   #lastEventId = '';
-  /** The start offset if there is no event to resume after. The default is the end. */
-  #from: number | undefined;
+  #polls = 0;
   #entries: Entry[] = [];
-  #connectedAtMs = 0;
-  readonly #lastByPartition = new Map<number, { offset: number; orderMs: number }>();
+  readonly #lastByPartition = new Map<number, { offset: number; poll: number; orderMs: number }>();
 
-  constructor(url: string) {
-    this.#url = url;
+  constructor(query: RecordQuery, valueBytesMax: number) {
+    this.#query = query;
+    this.#valueBytesMax = valueBytesMax;
   }
 
   /** Newest first. */
@@ -43,73 +51,101 @@ export class Tail {
     return this.#entries.map((entry) => (entry.record ??= JSON.parse(entry.line) as LogRecord)).reverse();
   }
 
-  /** Resumes after the last event, and reconnects until aborted. */
+  /** Resumes after the last event, until aborted. */
   async follow(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       try {
-        const response = await request(withQuery(this.#url, { from: this.#from }), {
-          signal,
-          headers: { 'last-event-id': this.#lastEventId },
-        });
-        this.isConnected = true;
-        this.#connectedAtMs = Date.now();
-        this.error = undefined;
-        for await (const events of splitBody(response, '\n\n')) {
-          for (const event of events) this.#handle(event);
-          this.#keepLatest();
-        }
+        const dropped = this.dropped;
+        await this.#poll(AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]));
+        if (!this.hasLatest && this.dropped === dropped) await this.#readLatest(signal);
       } catch (error) {
+        if (signal.aborted) return;
+        this.isConnected = false;
         if (error instanceof ApiError && error.status !== 0) this.error = error;
-        // The offsets of a deleted topic do not apply to a new one with the same name.
-        if (error instanceof ApiError && [400, 404].includes(error.status)) this.#forgetPosition();
+        // The position names a partition that a new topic with the same name lacks.
+        if (error instanceof ApiError && error.field === 'Last-Event-ID') this.#lastEventId = '';
       }
-      this.isConnected = false;
-      await new Promise((resolve) => setTimeout(resolve, RECONNECT_MS));
+      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
     }
   }
 
-  #handle(event: string): void {
-    const [head = '', id, type] = EVENT.exec(event) ?? [];
-    const data = event.slice(head.length);
-    if (id !== undefined) this.#lastEventId = id;
-    if (type === 'dropped') this.dropped += JSON.parse(data).records;
+  async #poll(signal: AbortSignal): Promise<void> {
+    const from = this.#topicId === undefined ? 'end' : 'start';
+    const url = queryUrl(this.#query, 'tail', { valueBytesMax: this.#valueBytesMax, from, to: 'end' });
+    const response = await request(url, { signal, headers: { 'last-event-id': this.#lastEventId } });
+    this.isConnected = true;
+    this.error = undefined;
+    this.#polls++;
+    for await (const events of splitBody(response, '\n\n')) {
+      for (const event of events) {
+        const [head = '', id = this.#lastEventId, type] = EVENT.exec(event) ?? [];
+        const data = event.slice(head.length);
+        if (type === 'start' && this.#restartsWith(JSON.parse(data).topicId)) return;
+        this.#lastEventId = id;
+        this.#handle(type, data);
+      }
+      this.#keepLatest();
+    }
+  }
+
+  /** The offsets of a deleted topic do not apply to a new one, which is read from its start. */
+  #restartsWith(topicId: string): boolean {
+    this.#topicId ??= topicId;
+    if (this.#topicId === topicId) return false;
+    this.#topicId = topicId;
+    this.#lastEventId = '';
+    this.#lastByPartition.clear();
+    this.#entries = [];
+    this.received = this.dropped = this.deleted = 0;
+    this.isRecreated = true;
+    return true;
+  }
+
+  #handle(type: string | undefined, data: string): void {
+    if (type === 'dropped') {
+      this.dropped += JSON.parse(data).records;
+      this.hasLatest = false;
+    }
     if (type === 'skipped') {
       const { fromOffset, toOffset } = JSON.parse(data);
       this.deleted += toOffset - fromOffset;
     }
     if (type === 'error') this.error = new Error(JSON.parse(data).message);
-    if (type === 'end' && JSON.parse(data).reason === 'the topic was deleted') {
-      // A producer can recreate the topic before the next request, which then does not fail.
-      this.#forgetPosition();
-      this.#from = 0;
-      this.#entries = [];
-      this.received = 0;
-    }
     if (type === 'record') this.#add(data);
   }
 
   #add(line: string): void {
     const [, partition = 0, offset = 0, timestampMs = 0] = POSITION.exec(line)!.map(Number);
-    const last = this.#lastByPartition.get(partition) ?? { offset: -1, orderMs: 0 };
+    const last = this.#lastByPartition.get(partition);
     // A tail of many partitions can repeat records when it resumes.
-    if (offset <= last.offset) return;
-    const nowMs = Date.now();
-    const isCatchingUp = nowMs - this.#connectedAtMs < CATCH_UP_MS;
-    const orderMs = Math.max(last.orderMs, isCatchingUp ? Math.min(timestampMs, nowMs) : nowMs);
-    this.#lastByPartition.set(partition, { offset, orderMs });
-    this.#entries.push({ line, orderMs });
+    if (last !== undefined && offset <= last.offset) return;
+    const poll = this.#polls;
+    const orderMs = last?.poll === poll ? Math.max(last.orderMs, timestampMs) : timestampMs;
+    this.#lastByPartition.set(partition, { offset, poll, orderMs });
+    this.#entries.push({ line, poll, orderMs });
     this.received++;
   }
 
+  /** The rate limit drops the end of a burst, so the list is read again when the burst is over. */
+  async #readLatest(signal: AbortSignal): Promise<void> {
+    const query = { ...this.#query, seek: 'last', at: String(RECORDS_KEPT), to: '' };
+    let records: LogRecord[] = [];
+    for await ({ records } of scanRecords(query, { valueBytesMax: this.#valueBytesMax }, signal));
+    const position = new Map(this.#lastEventId.split(',').map((pair) => pair.split(':') as [string, string]));
+    this.#entries = records
+      // The next poll brings the others.
+      .filter(({ partition, offset }) => offset < Number(position.get(String(partition))))
+      .map((record) => ({ line: JSON.stringify(record), poll: 0, orderMs: 0, record }))
+      .reverse();
+    this.hasLatest = true;
+  }
+
   #keepLatest(): void {
-    const entries = this.#entries.sort((a, b) => a.orderMs - b.orderMs).slice(-RECORDS_KEPT);
+    const entries = this.#entries
+      .sort((a, b) => a.poll - b.poll || a.orderMs - b.orderMs)
+      .slice(-RECORDS_KEPT);
     let characters = entries.reduce((sum, { line }) => sum + line.length, 0);
     while (characters > CHARACTERS_KEPT && entries.length > 1) characters -= entries.shift()!.line.length;
     this.#entries = entries;
-  }
-
-  #forgetPosition(): void {
-    this.#lastEventId = '';
-    this.#lastByPartition.clear();
   }
 }

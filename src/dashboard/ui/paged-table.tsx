@@ -7,6 +7,10 @@ import { Button } from './controls.tsx';
 import { Empty, Loaded } from './states.tsx';
 import { Table, type TableProps } from './table.tsx';
 
+const RANKED_PAGE_ROWS = 50;
+/** The API's largest page. */
+const RANKED_MAX = 1000;
+
 /** Edits the `search` parameter, which PagedTable applies. */
 export function SearchBox({ placeholder = 'Search' }: { placeholder?: string }) {
   const { search = '' } = useParams<'search'>();
@@ -48,15 +52,41 @@ export function Pager({
   );
 }
 
-export function PagedTable<T>({ url, empty, ...table }: TableProps<T> & { url: string }) {
+/**
+ * One page of a list, filtered by the `search` parameter. The API returns a ranking as a single page, so a later page
+ * is the end of a longer ranking.
+ */
+export function usePagedList<List extends Page<unknown>>(url: string) {
   const search = useDebounced(useParams<'search'>().search);
   const listUrl = withQuery(url, { search });
   const paging = usePaging(listUrl);
-  const page = useApi<Page<T>>(withQuery(listUrl, { cursor: paging.cursors.at(-1) }));
+  const isRanked = /[?&]sort=(?!name\b)/.test(listUrl);
+  const start = paging.cursors.length * RANKED_PAGE_ROWS;
+  const end = start + RANKED_PAGE_ROWS;
+  const query = isRanked ? { limit: Math.min(end + 1, RANKED_MAX) } : { cursor: paging.cursors.at(-1) };
+  let page = useApi<List>(withQuery(listUrl, query));
+  if (isRanked && page.data !== undefined) {
+    const { items } = page.data;
+    page = {
+      data: { ...page.data, items: items.slice(start, end), next: items.length > end ? 'more' : null },
+    };
+  }
+  const pager = (
+    <>
+      {isRanked && start > 0 && page.data?.next === null && (
+        <p class="muted">A ranking can end early, and has at most 1,000 rows. The order by name has all.</p>
+      )}
+      <Pager {...paging} next={page.data?.next} />
+    </>
+  );
+  return { page, search, isFirstPage: paging.cursors.length === 0, pager };
+}
+
+export function PagedTable<T>({ url, empty, ...table }: TableProps<T> & { url: string }) {
+  const { page, search, isFirstPage, pager } = usePagedList<Page<T>>(url);
   function emptyState(next: string | null) {
     if (next !== null) return <Empty title="No matches so far">The search continues on the next page.</Empty>;
-    if (paging.cursors.length > 0)
-      return <Empty title="Nothing further">The previous pages have the rest.</Empty>;
+    if (!isFirstPage) return <Empty title="Nothing further">The previous pages have the rest.</Empty>;
     return search ? <Empty title="No matches">No name contains “{search}”.</Empty> : empty;
   }
   return (
@@ -64,7 +94,7 @@ export function PagedTable<T>({ url, empty, ...table }: TableProps<T> & { url: s
       <Loaded resource={page}>
         {({ items, next }) => <Table {...table} rows={items} empty={emptyState(next)} />}
       </Loaded>
-      <Pager {...paging} next={page.data?.next} />
+      {pager}
     </>
   );
 }

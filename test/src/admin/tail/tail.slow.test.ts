@@ -243,3 +243,32 @@ it('allows a one-second burst of records and bytes, then refills', () => {
   limit.spend(0);
   expect([limit.canSend, limit.waitMs]).toEqual([false, 500]);
 });
+
+it('ends at the present end with to=end, and names the topic ID', async () => {
+  const post = (path, body) =>
+    fetch(`${admin.url}/api/v1/${path}`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify(body),
+    });
+  const { topicId } = await (await post('topics', { topic: 'polled', partitions: 3 })).json();
+  async function poll(lastEventId) {
+    const client = await TailClient.open('polled/tail?to=end&contains=hit', { 'last-event-id': lastEventId });
+    const events = [];
+    for (let event = await client.next(); event !== undefined; event = await client.next())
+      events.push(event);
+    return events;
+  }
+  const idle = await poll('');
+  expect(idle).toMatchObject([
+    { event: 'start', data: { topicId } },
+    { event: 'end', id: '0:0,1:0,2:0' },
+  ]);
+  await post('topics/polled/records', { partition: 0, value: 'hit' });
+  await post('topics/polled/records', { partition: 2, value: 'other' });
+  expect(await poll(idle[1].id)).toMatchObject([
+    { event: 'start' },
+    { event: 'record', data: { value: 'hit' } },
+    { event: 'end', id: '0:1,1:0,2:1' },
+  ]);
+});
