@@ -6,6 +6,8 @@ export interface DeviceMarks {
   readonly added: ReadonlyMap<string, number>;
   /** The time at which each removed device was locked out. These names are not users. */
   readonly removed: ReadonlyMap<string, number>;
+  /** The time at which each removed device had been added, where that is known. */
+  readonly formerlyAdded: ReadonlyMap<string, number>;
   /**
    * Calls the listener on every node after the entries of these names have changed in either map. It must not throw.
    * Returns a function that unsubscribes.

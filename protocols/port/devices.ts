@@ -112,7 +112,12 @@ export interface DeviceDetail extends DeviceView {
   readonly inflight: number;
   /** For an offline device: a crash may have lost the record that messages up to this arrival stamp were sent. */
   readonly interruptedStamp?: number | undefined;
-  readonly subscriptions: readonly { readonly filter: string; readonly qos: number }[];
+  /** The hub has made those with `isPrepared`, so that commands wait until the device subscribes. */
+  readonly subscriptions: readonly {
+    readonly filter: string;
+    readonly qos: number;
+    readonly isPrepared?: boolean | undefined;
+  }[];
   readonly will: DeviceWill | undefined;
   readonly lastPublished: LastPublished | undefined;
   /** Newest first. */

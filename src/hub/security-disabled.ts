@@ -49,7 +49,7 @@ export const SECURITY_DISABLED: Security = {
     onRevocation: () => ignore,
   },
   users: {
-    devices: { added: new Map(), removed: new Map(), onChange: () => ignore },
+    devices: { added: new Map(), removed: new Map(), formerlyAdded: new Map(), onChange: () => ignore },
     list: () => [],
     get: () => undefined,
     count: 0,

@@ -125,7 +125,8 @@ it('shows the same plot in another zone, and accepts the times that it prints', 
   restore = await setZone('America/Phoenix');
   await ui.page.reload();
   await ui.sees('plant/0 3 10 12 14 14');
-  await ui.sees('-07:00 to');
+  await ui.sees('+05:45 to');
+  expect(await ui.page.getByLabel('From').inputValue()).toContain('-07:00');
   await restore();
 });
 

@@ -165,3 +165,25 @@ it.each([
   await ui.sees('Never connected', ui.row('pump-8'));
   expect([await actions(), await ui.card('Removed').count()]).toEqual([expected, 0]);
 });
+
+it('hints that a device has not subscribed, and says that a cancelled command was already sent', async () => {
+  const { results } = await site.api('device-logins:add', { devices: [{ name: 'valve' }] });
+  const customHandleAcks = () => undefined;
+  const valve = await site.mqtt('valve', results[0].password, {
+    clean: false,
+    protocolVersion: 5,
+    properties: { sessionExpiryInterval: 3600 },
+    customHandleAcks,
+  });
+  await ui.open('devices', { id: 'valve' });
+  await ui.sees('This device has not subscribed');
+  await ui.sees('commands/valve/# Not subscribed yet', ui.card('Subscriptions'));
+  await valve.subscribeAsync('commands/valve/#', { qos: 1 });
+  await ui.sees('commands/valve/# 1', ui.card('Subscriptions'));
+  const arrived = once(valve, 'packetreceive');
+  const { id, mqttTopic } = await site.api('commands', { to: 'valve', payload: 'open' });
+  await arrived;
+  await site.api('mqtt/devices/valve/messages:cancel', {});
+  await ui.open('devices', { command: id, mqttTopic });
+  await ui.sees('valve Already sent, then dropped: cancelled', ui.card('1 device that may have the command'));
+});

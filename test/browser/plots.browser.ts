@@ -160,7 +160,7 @@ it('gives a reader in another zone the same buckets, times, hidden lines and fil
     const button = page.getByRole('button', { name: 'Download CSV', disabled: false });
     await button.waitFor();
     if (hiddenTopic) await page.locator('.u-legend').getByText(hiddenTopic).click();
-    await page.locator('.u-off').waitFor();
+    await page.locator('.u-series.u-off').waitFor();
     const [download] = await Promise.all([page.waitForEvent('download'), button.click()]);
     const plot = {
       url: page.url(),

@@ -29,7 +29,7 @@ const directory = temporaryDirectory();
 let polylog: TestPolylog;
 let web: Server;
 let browser: Browser;
-/** The claims of the person who signs in next. */
+/** The claims of the person who signs in next. Without any, the provider denies the sign-in. */
 let claims: Record<string, unknown>;
 let authorization: URLSearchParams;
 
@@ -45,7 +45,9 @@ async function serveWeb(request, response) {
     return json({ authorization_endpoint: `${origin}/authorize`, token_endpoint: `${origin}/token` });
   if (pathname === '/authorize') {
     authorization = searchParams;
-    const location = `${searchParams.get('redirect_uri')}?code=granted&state=${searchParams.get('state')}`;
+    const isGranted = claims !== undefined && searchParams.get('audience') === 'polylog';
+    const result = isGranted ? 'code=granted' : 'error=access_denied';
+    const location = `${searchParams.get('redirect_uri')}?${result}&state=${searchParams.get('state')}`;
     return response.writeHead(302, { location }).end();
   }
   const form = new URLSearchParams(await text(request));
@@ -67,7 +69,7 @@ beforeAll(async () => {
   const forBrowsers = { bind, tls, auth, origins: [...origins, SIBLING] };
   polylog = await startTestPolylog({
     configFile,
-    fleet: { customers: { acme: ['a-1', 'a-2'], borg: ['b-1'] } },
+    fleet: { customers: { acme: ['a-1', 'a-2'], borg: ['b-1'], cern: ['c-1'] } },
     config: {
       listener: [
         { name: 'mqtt', protocol: 'mqtt', bind, auth: ['plain'] },
@@ -157,9 +159,11 @@ it("signs in, shows and plots only the customer's readings, and sends a command"
   });
   onTestFinished(() => device.endAsync());
   await device.subscribeAsync('commands/a-1/#', { qos: 1 });
+  const commands = [];
+  device.on('message', (_, payload) => commands.push(String(payload)));
   const page = await signIn(APP, { sub: 'ann', customer: 'acme' });
   await sees(page, 'li').toEqual(['readings/a-1/temp: {"celsius":8}']);
-  await sees(page, '#range').toEqual(['2.0 to 8.0 °C']);
+  await sees(page, '#range').toEqual(['readings/a-1/temp: 2.0 to 8.0 °C']);
   expect(await page.evaluate('[...line.points].map(({ x, y }) => [Math.round(x / 30), y])')).toEqual([
     [4, 190],
     [14, 30],
@@ -172,12 +176,49 @@ it("signs in, shows and plots only the customer's readings, and sends a command"
   await sees(page, 'li').toEqual(['readings/a-1/temp: {"celsius":5}', 'readings/a-2/door: <b>open</b>']);
 
   const received = once(device, 'message');
+  await page.getByLabel('Device').fill('a-1');
   await page.getByLabel('Command').fill('lock');
-  await page.getByRole('button', { name: 'Send' }).click();
+  await page.getByRole('button', { name: 'Send' }).dblclick();
   expect((await received).slice(0, 2).map(String)).toEqual(['commands/a-1', 'lock']);
   await sees(page, '#notice').toEqual(['a-1: delivered']);
-  await page.getByLabel('Device').selectOption('a-2');
-  await sees(page, '#range').toEqual(['No readings']);
+  await page.getByLabel('Command').fill('unlock');
+  const next = once(device, 'message');
+  await page.getByRole('button', { name: 'Send' }).click();
+  expect(String((await next)[1])).toBe('unlock');
+  expect(commands).toEqual(['lock', 'unlock']);
+  await page.getByText('readings/a-2/door').click();
+  await sees(page, '#range').toEqual(['readings/a-2/door: no readings']);
+
+  await polylog.publish('readings/a-1/motor', '{"celsius":70}');
+  await page.getByText('readings/a-1/motor').click();
+  await sees(page, '#range').toEqual(['readings/a-1/motor: 70.0 to 70.0 °C']);
+  await sees(page, 'li').toContain('readings/a-1/temp: {"celsius":5}');
+});
+
+it('commands a device that has no reading', async () => {
+  const page = await signIn(APP, { sub: 'cy', customer: 'cern' });
+  const device = await mqtt.connectAsync(polylog.mqttUrl, {
+    clientId: 'c-1',
+    username: 'c-1',
+    password: polylog.password,
+  });
+  onTestFinished(() => device.endAsync());
+  await device.subscribeAsync('commands/c-1/#', { qos: 1 });
+  await page.getByLabel('Device').fill('c-1');
+  await page.getByLabel('Command').fill('wake');
+  await page.getByRole('button', { name: 'Send' }).click();
+  await sees(page, '#notice').toEqual(['c-1: delivered']);
+});
+
+it('marks the readings as old once the connection has ended', async () => {
+  const page = await signIn(APP, { sub: 'bo', customer: 'borg', exp: Math.ceil(Date.now() / 1000) + 8 });
+  await sees(page, 'li').toHaveLength(1);
+  await page.getByRole('alert').waitFor();
+  await sees(page, '#notice').toEqual(['Please sign in again.']);
+});
+
+it('shows a denied sign-in', async () => {
+  await sees(await signIn(APP, undefined), '#notice').toEqual(['Sign-in failed: access_denied']);
 });
 
 it('lets the page read the refusal of an expired token', async () => {

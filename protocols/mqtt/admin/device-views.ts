@@ -7,7 +7,6 @@ import type { LiveDevice } from '../fleet/devices/directory.ts';
 import type { IndexEntry } from '../sessions/persistence/session-index.ts';
 import { toDeviceWill } from './live-devices.ts';
 import { type QueueSizes, READ_MAX, type Refresh } from './queue-sizes.ts';
-import { storedSubscriptions } from './subscriptions.ts';
 
 /** At least one of `record`, `entry` and `addedAtMs` is defined. */
 export interface KnownDevice {
@@ -82,7 +81,8 @@ export async function readDeviceDetail(
     keepaliveSeconds: undefined,
     inflight: stored?.inflight ?? 0,
     interruptedStamp: stored?.interruptedStamp,
-    subscriptions: storedSubscriptions(clientId, stored?.subscriptions ?? []),
+    subscriptions:
+      stored?.subscriptions.map(({ filter, qos, isPrepared }) => ({ filter, qos, isPrepared })) ?? [],
     will: stored?.will && toDeviceWill(stored.will),
     ...live?.detail,
     expiresAtMs: Number.isFinite(expiresAtMs) ? expiresAtMs : undefined,

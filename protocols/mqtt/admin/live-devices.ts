@@ -45,7 +45,11 @@ function toLiveDevice(
   const detail = {
     keepaliveSeconds: session.connectInfo?.keepAliveSeconds,
     inflight: session.inflightCount,
-    subscriptions: liveSubscriptions(session),
+    subscriptions: liveSubscriptions(session).map(({ filter, qos }) => ({
+      filter,
+      qos,
+      isPrepared: session.commands?.isUnclaimed(filter),
+    })),
     will: client.will && toDeviceWill(client.will),
   };
   return { ...device, detail };

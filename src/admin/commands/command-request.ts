@@ -19,9 +19,9 @@ import type { CommandWriter } from './command-writer.ts';
 import { countExpired } from './expired.ts';
 import { findCommand } from './find-command.ts';
 import { LogScanner, requireCurrent } from './log-scan.ts';
-import { countLateMembers } from './missed.ts';
+import { countLateMembers, countRemoved } from './missed.ts';
 import { ReceiptReader, receiptsPartition } from './receipt-reader.ts';
-import { isDevice, mayFollow, maySend, recipientsOf, unknownTarget } from './recipients.ts';
+import { isDevice, mayFollow, maySend, recipientsOf, removedSince, unknownTarget } from './recipients.ts';
 import { partitionsOf } from './scan-newest.ts';
 import { type CommandStatus, MISSING_DEFAULT, type NewCommandBody } from './schemas.ts';
 import { arrivalMsOf, type StoredCommand } from './stored-command.ts';
@@ -147,12 +147,19 @@ export class CommandRequest {
     { waitMs = 0, missingMax = MISSING_DEFAULT }: Pick<NewCommandBody, 'waitMs' | 'missingMax'>,
   ): Promise<CommandStatus> {
     const [{ hub }, principal, scanner] = [this.#target, this.#principal, this.#scanner];
-    const names =
-      recipients ?? (await recipientsOf(hub, scanner.owner, to, command, arrivalMsOf(hub, command)));
-    const tally = new Tally(command, names);
+    const arrivalMs = arrivalMsOf(hub, command);
+    const members = recipients ?? (await recipientsOf(hub, scanner.owner, to, command, arrivalMs));
+    const removed = recipients === undefined ? removedSince(hub, to, arrivalMs) : [];
+    const tally = new Tally(command, members.concat(removed));
     const reader = new ReceiptReader(hub, scanner, command, tally, receiptsStart);
-    await reader.read(waitMs, this.#cancellation.signal);
     const inquiry = { target: this.#target, command, to, tally, reader, signal: this.#cancellation.signal };
+    // The caller must not wait for a removed device.
+    for (const readMs of waitMs > 0 && (removed.length > 0 || hub.users.devices.removed.has(to))
+      ? [0, waitMs]
+      : [waitMs]) {
+      await reader.read(readMs, inquiry.signal);
+      await countRemoved(inquiry);
+    }
     // No member is late for a command that this request has only just stored.
     if (recipients === undefined || waitMs > 0) await countLateMembers(inquiry);
     const expiresAtMs = await countExpired(inquiry);

@@ -4,6 +4,7 @@ import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { isGroup } from './addresses.ts';
 import type { ReceiptReader } from './receipt-reader.ts';
+import { wasRecipient } from './recipients.ts';
 import { arrivalMsOf, type StoredCommand } from './stored-command.ts';
 import type { Tally } from './tally.ts';
 
@@ -27,7 +28,7 @@ export function canExamine({ tally: { counts }, reader }: Inquiry): boolean {
 /** @param missOf returns undefined for a device that may still get the command */
 export async function countMissed(
   { target, command, tally, reader, signal }: Inquiry,
-  reason: 'expired' | 'unsubscribed',
+  reason: 'expired' | 'unsubscribed' | 'session-deleted',
   timeMs: number,
   missOf: (name: string) => Promise<{ readonly alreadySent: boolean } | undefined>,
 ): Promise<void> {
@@ -49,6 +50,22 @@ export async function countMissed(
   for (const miss of missed)
     if (tally.isWaiting(miss.clientId))
       tally.add({ ...command, ...miss, outcome: 'dropped', reason }, timeMs);
+}
+
+/** A removed device has a receipt only if it had a session. */
+export async function countRemoved(inquiry: Inquiry): Promise<void> {
+  const { target, command, to, tally } = inquiry;
+  const { hub } = target;
+  const { removed } = hub.users.devices;
+  const names =
+    removed.size === 0
+      ? []
+      : tally.missingNames().filter((name) => removed.has(name) && tally.isWaiting(name));
+  for (const name of names) if (!wasRecipient(hub, name, to, command)) tally.exclude(name);
+  if (names.length === 0 || !canExamine(inquiry)) return;
+  await countMissed(inquiry, 'session-deleted', hub.clock.now(), async (name) =>
+    removed.has(name) ? { alreadySent: false } : undefined,
+  );
 }
 
 /** A group's command is not queued for a member that subscribes later, but a retained one reaches it. */

@@ -55,6 +55,31 @@ export async function recipientsOf(
   return members;
 }
 
+/** The devices that were removed after a group's command arrived, and had not been added after it. */
+export function removedSince({ users }: Hub, to: string, arrivalMs: number): string[] {
+  const { removed, formerlyAdded } = users.devices;
+  const names: string[] = [];
+  if (isGroup(to))
+    for (const [name, removedAtMs] of removed)
+      if (removedAtMs >= arrivalMs && (formerlyAdded.get(name) ?? 0) <= arrivalMs) names.push(name);
+  return names;
+}
+
+/** Whether a command was for a removed device, as far as today's rules tell. */
+export function wasRecipient(
+  { users, access }: Hub,
+  name: string,
+  to: string,
+  { mqttTopic, topic }: Address,
+): boolean {
+  if (!isGroup(to)) return true;
+  const device = { name, clientId: name, listener: '', remoteAddress: '' };
+  return (
+    users.devices.formerlyAdded.has(name) &&
+    (to === ALL || access.allowsMqtt(device, 'read', mqttTopic, topic))
+  );
+}
+
 /** Whether each device may read a topic, for the last few topics. A caller who follows a group asks every second. */
 const knownReaders = new WeakMap<Access, Map<string, Map<string, boolean>>>();
 

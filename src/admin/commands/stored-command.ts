@@ -24,7 +24,10 @@ export interface StoredCommand {
 }
 
 /** The hub's time when the command was stored. Its timestamp may come from a producer's clock. */
-export function arrivalMsOf({ arrivals }: Hub, { arrivalStamp, timestampMs }: StoredCommand): number {
+export function arrivalMsOf(
+  { arrivals }: Hub,
+  { arrivalStamp, timestampMs }: Pick<StoredCommand, 'arrivalStamp' | 'timestampMs'>,
+): number {
   return arrivalStamp === 0 ? timestampMs : Math.ceil(arrivals.timeOf(arrivalStamp));
 }
 

@@ -58,6 +58,12 @@ export class Tally {
     return this.#missing.has(name) && this.#missing.get(name) === undefined;
   }
 
+  /** Takes out a device that has no outcome, and was not a recipient. */
+  exclude(name: string): void {
+    this.#missing.delete(name);
+    this.counts.waiting--;
+  }
+
   missingNames(): string[] {
     return [...this.#missing.keys()];
   }

@@ -4,7 +4,7 @@ import type { DeviceDelivery, Principal } from '../../../protocols/port/index.ts
 import type { LogScanner } from '../commands/log-scan.ts';
 import { ReceiptReader } from '../commands/receipt-reader.ts';
 import { mayFollow } from '../commands/recipients.ts';
-import { readCommand, type StoredCommand } from '../commands/stored-command.ts';
+import { arrivalMsOf, readCommand, type StoredCommand } from '../commands/stored-command.ts';
 import { Tally } from '../commands/tally.ts';
 import { AdminError } from '../http/errors.ts';
 import { milliseconds } from '../http/schemas.ts';
@@ -42,14 +42,22 @@ export async function findDeliveries(
   const deadline = target.hub.clock.setTimer(DURATION_MS_MAX, () => scanner.cancel());
   const deliveries: Delivery[] = [];
   try {
-    for (const item of items) deliveries.push(await complete(target, search, item));
+    for (const item of items) {
+      const delivery = await complete(target, search, item);
+      if (delivery !== undefined) deliveries.push(delivery);
+    }
   } finally {
     deadline.cancel();
   }
   return { deliveries, deliveriesPartial: isPartial || scanner.isExhausted };
 }
 
-async function complete(target: AdminTarget, search: Search, delivery: DeviceDelivery): Promise<Delivery> {
+/** Undefined for a message from before the device was added, such as an old broadcast. */
+async function complete(
+  target: AdminTarget,
+  search: Search,
+  delivery: DeviceDelivery,
+): Promise<Delivery | undefined> {
   const { hub } = target;
   const { principal, clientId, scanner } = search;
   const {
@@ -60,9 +68,15 @@ async function complete(target: AdminTarget, search: Search, delivery: DeviceDel
     stateAtMs = null,
   } = delivery;
   // The caller's access was checked only for a record with a known MQTT topic.
-  const { payload = null, command } = mqttTopic === null ? {} : await readRecord(target, scanner, delivery);
+  const {
+    payload = null,
+    command,
+    arrivalMs,
+  } = mqttTopic === null ? {} : await readRecord(target, scanner, delivery);
   const item = { ...delivery, mqttTopic, timestampMs, payload, receiptId, reason, stateAtMs };
-  if (item.state !== 'unknown' || command === undefined || !mayFollow(hub, principal, command)) return item;
+  if (item.state !== 'unknown') return item;
+  if (arrivalMs !== undefined && arrivalMs < (hub.users.devices.added.get(clientId) ?? 0)) return undefined;
+  if (command === undefined || !mayFollow(hub, principal, command)) return item;
   const tally = new Tally(command, [clientId]);
   await new ReceiptReader(hub, scanner, command, tally).read(0, AbortSignal.abort());
   const receipt = tally.latest;
@@ -74,6 +88,7 @@ async function complete(target: AdminTarget, search: Search, delivery: DeviceDel
 
 interface RecordParts {
   readonly payload?: PayloadPreview;
+  readonly arrivalMs?: number;
   readonly command?: StoredCommand | undefined;
 }
 
@@ -93,7 +108,7 @@ async function readRecord(
       query: undefined,
       visit(cursor) {
         const command = readCommand(requireMessaging(target).records, cursor, log);
-        parts = { payload: previewOfValue(cursor), command };
+        parts = { payload: previewOfValue(cursor), command, arrivalMs: arrivalMsOf(target.hub, cursor) };
         return true;
       },
     })

@@ -117,7 +117,15 @@ export const deviceSchema = z
     keepaliveSeconds: orNull(count, 'Null while offline.'),
     expiresAtMs: orNull(milliseconds, 'When the offline session expires.'),
     inflight: count.meta({ description: 'Unacknowledged outgoing QoS 1 and 2 messages.' }),
-    subscriptions: z.array(z.strictObject({ filter: z.string(), qos: count })),
+    subscriptions: z.array(
+      z.strictObject({
+        filter: z.string(),
+        qos: count,
+        prepared: z.boolean().optional().meta({
+          description: 'The hub has made it, so that commands wait. The device has not subscribed to it.',
+        }),
+      }),
+    ),
     will: orNull(
       z.strictObject({
         topic: z.string(),

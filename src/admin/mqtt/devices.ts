@@ -97,7 +97,11 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
         keepaliveSeconds: device.keepaliveSeconds ?? null,
         expiresAtMs: device.expiresAtMs ?? null,
         inflight: device.inflight,
-        subscriptions: device.subscriptions.map(({ filter, qos }) => ({ filter, qos })),
+        subscriptions: device.subscriptions.map(({ filter, qos, isPrepared }) => ({
+          filter,
+          qos,
+          ...(isPrepared && { prepared: true }),
+        })),
         will: device.will ?? null,
         connections: device.connections.map(toConnectionItem),
         refusals: device.refusals.map((refusal) => ({

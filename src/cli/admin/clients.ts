@@ -83,7 +83,7 @@ export function formatQueued({
 export function filterTable(filters: DeviceDetail['subscriptions'], columns?: number): string {
   return table(
     ['FILTER', 'QOS'],
-    filters.map(({ filter, qos }) => [filter, qos]),
+    filters.map(({ filter, qos, prepared }) => [filter, prepared ? `${qos} (not subscribed yet)` : qos]),
     columns,
   );
 }

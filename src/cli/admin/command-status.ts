@@ -32,7 +32,11 @@ export function formatStatus(
   const again = `polylog devices receipts ${shellWord(id)} --to ${shellWord(to)}`;
   const parts = [line(isGroup ? formatCounts(status) : `${to}: ${describeReceipt(status)}`)];
   if (isGroup && listsMissing && missing.length > 0) {
-    const rows = missing.map(({ clientId, outcome, reason }) => [clientId, outcome, reason]);
+    const rows = missing.map(({ clientId, outcome, reason, alreadySent }) => [
+      clientId,
+      outcome,
+      alreadySent ? `${reason}; already sent` : reason,
+    ]);
     const omitted = counts.waiting + counts.dropped + counts.refused - missing.length;
     parts.push(
       table(['DEVICE', 'OUTCOME', 'REASON'], rows, columns),

@@ -203,7 +203,7 @@ function describeReception(device: DeviceDetail): string {
   const absence = device.neverConnected ? 'has never connected' : 'is offline';
   const filters = subscriptions
     .slice(0, FILTERS_SHOWN_MAX)
-    .map(({ filter, qos }) => `${filter} (QoS ${qos})`);
+    .map(({ filter, qos, prepared }) => `${filter} (${prepared ? 'not subscribed yet' : `QoS ${qos}`})`);
   if (subscriptions.length > filters.length)
     filters.push(`and ${subscriptions.length - filters.length} more`);
   return [

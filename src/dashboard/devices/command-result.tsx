@@ -24,7 +24,8 @@ const COLUMNS: Column<CommandStatus['missing'][number]>[] = [
   {
     title: 'Outcome',
     class: 'fill wrap',
-    cell: ({ outcome, reason }) => (reason === null ? outcome : `${outcome}: ${reason}`),
+    cell: ({ outcome, reason, alreadySent }) =>
+      `${alreadySent ? 'Already sent, then ' : ''}${outcome}${reason === null ? '' : `: ${reason}`}`,
   },
 ];
 
@@ -52,7 +53,7 @@ export function CommandResult({ id, mqttTopic }: { id: string; mqttTopic: string
 }
 
 function Outcomes({ command }: { command: CommandStatus }) {
-  const { id, mqttTopic, timestampMs, expiresAtMs, state, counts, missing, partial } = command;
+  const { id, to, mqttTopic, timestampMs, expiresAtMs, state, counts, missing, partial } = command;
   const totals = Object.entries(counts).flatMap(([name, count]) =>
     count === 0 ? [] : `${formatCount(count)} ${name}`,
   );
@@ -78,14 +79,26 @@ function Outcomes({ command }: { command: CommandStatus }) {
             ]}
           />
         </div>
+        {to.startsWith('@') && to !== '@all' && (
+          <small>
+            The result follows today's members of the group. A device that was removed since still counts.
+          </small>
+        )}
       </Card>
-      {missing.length > 0 && (
-        <Card
-          title={`${missing.length === MISSING_MAX ? 'The first ' : ''}${plural(missing.length, 'device')} without the command`}
-        >
-          <Table rows={missing} columns={COLUMNS} keyOf={({ clientId }) => clientId} />
-        </Card>
+      <Devices devices={missing.filter(({ alreadySent }) => !alreadySent)} title="without the command" />
+      <Devices devices={missing.filter(({ alreadySent }) => alreadySent)} title="that may have the command" />
+      {missing.length === MISSING_MAX && (
+        <small>Only the first {formatCount(MISSING_MAX)} devices are listed.</small>
       )}
     </>
+  );
+}
+
+function Devices({ devices, title }: { devices: CommandStatus['missing']; title: string }) {
+  if (devices.length === 0) return null;
+  return (
+    <Card title={`${plural(devices.length, 'device')} ${title}`}>
+      <Table rows={devices} columns={COLUMNS} keyOf={({ clientId }) => clientId} />
+    </Card>
   );
 }

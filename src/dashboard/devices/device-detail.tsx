@@ -60,7 +60,11 @@ const REFUSAL_COLUMNS: Column<Detail['refusals'][number]>[] = [
 
 const SUBSCRIPTION_COLUMNS: Column<Detail['subscriptions'][number]>[] = [
   { title: 'Filter', class: 'fill mono', cell: ({ filter }) => filter },
-  { title: 'QoS', class: 'number', cell: ({ qos }) => qos },
+  {
+    title: 'QoS',
+    class: 'number',
+    cell: ({ qos, prepared }) => (prepared ? <Badge>Not subscribed yet</Badge> : qos),
+  },
 ];
 
 export function DeviceDetail({ clientId }: { clientId: string }) {
@@ -87,6 +91,11 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
                 <code>mqtt.keep_commands</code>, it needs none.
               </div>
             )}
+            {device.connected &&
+              device.addedAtMs !== undefined &&
+              device.subscriptions.every(({ prepared }) => prepared) && (
+                <div class="notice warning">This device has not subscribed, so it receives no commands.</div>
+              )}
             <Summary device={device} />
             {device.neverConnected && setup}
             <DeviceDeliveries clientId={clientId} />
@@ -143,7 +152,7 @@ function Summary({ device }: { device: Detail }) {
         note={`${device.queuedIsEstimate ? 'An estimate' : `${formatCount(device.inflight)} in flight`}; ${formatCount(counters.dropped)} dropped`}
       />
       <Stat label="Delivered" value={count(counters.delivered)} note={`To the device${period}`} />
-      <Stat label="Reconnects" value={formatCount(device.reconnects)} note="In the last hour" />
+      <Stat label="Reconnects" value={count(device.reconnects)} note="In the last hour" />
       <Stat label="Published" value={count(counters.published)} note={`From the device${period}`} />
     </div>
   );
@@ -177,7 +186,12 @@ function Details({ device }: { device: Detail }) {
           'Will',
           will ? `${will.topic} (${willOptions?.join(', ')})` : device.connected ? 'None' : 'None pending',
         ],
-        ['Attempts', `${plural(counters.connects, 'connection')}, ${plural(counters.refusals, 'refusal')}`],
+        [
+          'Attempts',
+          counters.connects + counters.refusals === 0
+            ? undefined
+            : `${plural(counters.connects, 'connection')}, ${plural(counters.refusals, 'refusal')}`,
+        ],
       ]}
     />
   );

@@ -21,21 +21,23 @@ interface LoginList {
   columns: Column<DeviceLogin>[];
 }
 
+const NAME: Column<DeviceLogin> = {
+  title: 'Device',
+  class: 'fill',
+  cell: ({ name }) => (
+    <a class="row-link" href={link('devices', { id: name })}>
+      {name}
+    </a>
+  ),
+};
+
 const LOGIN_LISTS = {
   changing: {
     label: 'Password changes',
     note: 'These devices have not used their new password yet. After its deadline, the old one locks a device out.',
     empty: 'No pending changes',
     columns: [
-      {
-        title: 'Device',
-        class: 'fill',
-        cell: ({ name }) => (
-          <a class="row-link" href={link('devices', { id: name })}>
-            {name}
-          </a>
-        ),
-      },
+      NAME,
       {
         title: 'Old password ends',
         class: 'device-time',
@@ -49,7 +51,7 @@ const LOGIN_LISTS = {
     note: 'These names are locked out. To undo the removal of a device from devices.csv, run polylog devices readmit NAME --force. A device that was added in the dashboard needs a new password: run polylog devices unblock NAME, and add it again.',
     empty: 'No removed devices',
     columns: [
-      { title: 'Device', class: 'fill', cell: ({ name }) => name },
+      NAME,
       { title: 'Removed', class: 'device-time', cell: ({ removedAtMs }) => formatTime(removedAtMs) },
     ],
   },

@@ -40,6 +40,8 @@ const storedUserSchema = z.object({
   addedAtMs: z.number().optional(),
   /** Makes the entry the tombstone of a removed device. */
   removedAtMs: z.number().optional(),
+  /** The `addedAtMs` of a removed device. */
+  formerlyAddedAtMs: z.number().optional(),
   /** Whether the removal also stored deny rules. */
   hasDenyRules: z.boolean().optional(),
 });

@@ -52,6 +52,9 @@ export async function runNextStep(
   if (store === undefined) throw new Error('Session state is unavailable');
   const step = nextStep(context, store, name);
   if (step === undefined) return;
+  // A removed device keeps its history until its name is unblocked.
+  if (store.applied.get(name) === 'removed')
+    context.devices.history.removeEarlier(name, context.hub.users.generationOf(name));
   if (step === 'forget') return write(store, name, { applied: null });
   if (step === 'add') return add(context, store, name, await findStart());
   return remove(context, store, name, clearStatus);
@@ -110,7 +113,6 @@ async function remove(
     if (isConnected || isDeleted(hub.users, store.index.get(name)?.owner))
       throw new Error('The connection or session of a removed device has not ended yet');
     await clearStatus(name);
-    devices.history.removeOffline(name);
   }
   await sessions.serialize(name, async () => {
     const dropped = await context.deferredQueues.drop(store, name, 'session-deleted');

@@ -21,6 +21,7 @@ export class DeviceHistory {
   retentionMs = Number.POSITIVE_INFINITY;
   /** Called when a device has been evicted or has expired. */
   onRemoved: ((clientId: string, partition: number) => void) | undefined;
+  onRefused: ((clientId: string, partition: number, isRepeat: boolean) => void) | undefined;
   #nextExpiryMs = 0;
   readonly #clock: Clock;
   readonly #bytesMax: number;
@@ -52,13 +53,15 @@ export class DeviceHistory {
     const record = this.#records.get(clientId);
     if (!record?.isConnected) return undefined;
     const copy = new DeviceRecord(record.partition);
-    copy.restore(record.state!);
+    copy.restore(record.state);
+    copy.connections = record.connections;
     copy.disconnect(departure, this.#clock.now());
-    return { state: copy.state!, isKept: this.keepsStates && !isTool(clientId, copy) };
+    return { state: copy.state, isKept: this.keepsStates && !isTool(clientId, copy) };
   }
 
   refused(clientId: string, refusal: DeviceRefusal, partition = 0): void {
-    this.#change(clientId, partition, (record) => record.refuse(refusal));
+    const isRepeat = this.#change(clientId, partition, (record) => record.refuse(refusal));
+    this.onRefused?.(clientId, partition, isRepeat);
   }
 
   restore(clientId: string, state: DeviceState, partition: number): void {
@@ -78,9 +81,11 @@ export class DeviceHistory {
     if (ageMs(this.#clock, changedAtMs) > this.retentionMs) this.#remove(clientId, record);
   }
 
-  removeOffline(clientId: string): void {
+  /** Removes an offline device, unless it has connected since that time. */
+  removeEarlier(clientId: string, timeMs: number): void {
     const record = this.#records.get(clientId);
-    if (record?.isConnected === false) this.#remove(clientId, record);
+    if (record?.isConnected === false && (record.connections[0]?.connectedAtMs ?? 0) < timeMs)
+      this.#remove(clientId, record);
   }
 
   /** Drops the devices of a state partition that another node now coordinates. */
@@ -89,13 +94,14 @@ export class DeviceHistory {
       if (record.partition === partition) this.#delete(clientId);
   }
 
-  #change(clientId: string, partition: number, change: (record: DeviceRecord) => void): void {
+  #change<T>(clientId: string, partition: number, change: (record: DeviceRecord) => T): T {
     const record = this.#delete(clientId) ?? new DeviceRecord(partition);
-    change(record);
+    const result = change(record);
     this.#records.set(clientId, record);
     this.offlineBytes += offlineBytesOf(clientId, record);
     if (this.offlineBytes > this.#bytesMax) this.#evict();
     if (this.#clock.monotonic() >= this.#nextExpiryMs) this.expire();
+    return result;
   }
 
   #remove(clientId: string, { partition }: DeviceRecord): void {

@@ -1,6 +1,12 @@
 // One device's recent connections, refusals and counters.
 
-import type { DeviceConnection, DeviceRefusal, DeviceWarning, LastPublished } from '../../../port/index.ts';
+import type {
+  DeviceConnection,
+  DeviceRefusal,
+  DeviceWarning,
+  DisconnectReason,
+  LastPublished,
+} from '../../../port/index.ts';
 import type { DeviceState } from '../../sessions/state-records/device-state.ts';
 import type { Arrival, Departure } from './departure.ts';
 
@@ -19,6 +25,9 @@ const NO_RECONNECTS: readonly number[] = Array.from({ length: RECONNECT_BUCKETS 
 /** Shared by the devices that wake less often than once an hour. */
 const ONE_RECONNECT: readonly number[] = NO_RECONNECTS.with(0, 1);
 const NONE: readonly never[] = [];
+const NO_CONNECTION = toConnection({} as Arrival, undefined, { reason: 'unknown' });
+/** A device that is refused again and again for one reason is stored only this often. */
+const REFUSAL_PERIOD_MS = 5 * 60_000;
 
 export class DeviceRecord {
   /** The state partition of the client ID; 0 on a single node. */
@@ -49,46 +58,49 @@ export class DeviceRecord {
     return last !== undefined && last.disconnectReason === undefined;
   }
 
-  /** The part that is stored. Undefined if the device was only refused, which anyone can cause. */
-  get state(): DeviceState | undefined {
-    const {
-      connections: [connection],
-      connectCount: connects,
+  /** The part that is stored. Earlier connections are left out if they are all normal, and from one address. */
+  get state(): DeviceState {
+    const { connections, connectCount, refusalCount, published, delivered, dropped } = this;
+    const connection = connections[0] ?? NO_CONNECTION;
+    const isNotable = (each: DeviceConnection): boolean =>
+      each.address !== connection.address || !isNormalEnd(each.disconnectReason ?? 'client-disconnect');
+    return {
+      connection,
+      earlier: connections.length > 1 && connections.some(isNotable) ? connections.slice(1) : undefined,
+      refusals: refusalCount === 0 ? undefined : { count: refusalCount, last: this.refusals },
+      reconnects: this.#reconnects === NO_RECONNECTS ? undefined : [this.#newestBucket, ...this.#reconnects],
+      connects: connectCount,
       published,
       delivered,
       dropped,
-      lastSeenMs,
-      lastPublished,
-      countedSinceMs,
-    } = this;
-    return (
-      connection && {
-        connection,
-        connects,
-        published,
-        delivered,
-        dropped,
-        lastSeenMs,
-        lastPublished,
-        countedSinceMs,
-      }
-    );
+      lastSeenMs: this.lastSeenMs,
+      lastPublished: this.lastPublished,
+      countedSinceMs: this.countedSinceMs,
+    };
   }
 
-  restore({
-    connection,
-    connects,
-    published,
-    delivered,
-    dropped,
-    lastSeenMs,
-    lastPublished,
-    countedSinceMs,
-  }: DeviceState): void {
-    const { disconnectedAtMs, disconnectReason: reason, disconnectDetail: detail } = connection;
-    this.connections = [toConnection(connection, disconnectedAtMs, reason && { reason, detail })];
-    Object.assign(this, { connectCount: connects, published, delivered, dropped, lastSeenMs, lastPublished });
-    this.countedSinceMs = countedSinceMs;
+  restore(state: DeviceState): void {
+    const {
+      connection,
+      earlier = NONE,
+      refusals,
+      reconnects,
+      connects,
+      published,
+      delivered,
+      dropped,
+    } = state;
+    const { lastSeenMs, lastPublished, countedSinceMs } = state;
+    Object.assign(this, { published, delivered, dropped, lastSeenMs, lastPublished, countedSinceMs });
+    this.connectCount = connects;
+    if (connects > 0)
+      this.connections = [connection, ...earlier].map((each) => {
+        const { disconnectedAtMs, disconnectReason: reason, disconnectDetail: detail } = each;
+        return toConnection(each, disconnectedAtMs, reason && { reason, detail });
+      });
+    this.refusals = refusals?.last ?? NONE;
+    this.refusalCount = refusals?.count ?? 0;
+    if (reconnects !== undefined) this.#setReconnects(reconnects[0]!, reconnects.slice(1));
   }
 
   /** Estimated memory, without the client ID. */
@@ -122,9 +134,16 @@ export class DeviceRecord {
     this.lastPublished = activity.lastPublished ?? this.lastPublished;
   }
 
-  refuse(refusal: DeviceRefusal): void {
+  /** Returns whether the refusal only repeats the previous one. */
+  refuse(refusal: DeviceRefusal): boolean {
+    const [previous] = this.refusals;
     this.refusalCount++;
     this.refusals = this.refusals.slice(0, REFUSALS_MAX - 1).toSpliced(0, 0, refusal);
+    return (
+      previous?.reason === refusal.reason &&
+      previous.atMs >= (this.connections[0]?.disconnectedAtMs ?? 0) &&
+      Math.floor(previous.atMs / REFUSAL_PERIOD_MS) === Math.floor(refusal.atMs / REFUSAL_PERIOD_MS)
+    );
   }
 
   reconnects(nowMs: number): number {
@@ -141,7 +160,7 @@ export class DeviceRecord {
     for (const { disconnectedAtMs = 0, disconnectReason: reason } of this.connections) {
       if (disconnectedAtMs < nowMs - WARNING_WINDOW_MS) continue;
       if (reason === 'taken-over') takeovers++;
-      else if (reason !== 'client-disconnect' && reason !== 'hub-shutdown') losses++;
+      else if (!isNormalEnd(reason)) losses++;
     }
     const warnings: DeviceWarning[] = [];
     if (takeovers >= DUPLICATE_TAKEOVERS) warnings.push('duplicate-id');
@@ -156,9 +175,17 @@ export class DeviceRecord {
     const bucket = Math.max(this.#newestBucket, Math.floor(nowMs / RECONNECT_BUCKET_MS));
     const shift = bucket - this.#newestBucket;
     const counts = NO_RECONNECTS.map((_, age) => (age < shift ? 0 : this.#reconnects[age - shift]!));
-    this.#reconnects = counts.some(Boolean) ? counts.with(0, counts[0]! + 1) : ONE_RECONNECT;
-    this.#newestBucket = bucket;
+    this.#setReconnects(bucket, counts.with(0, counts[0]! + 1));
   }
+
+  #setReconnects(newestBucket: number, counts: readonly number[]): void {
+    this.#newestBucket = newestBucket;
+    this.#reconnects = counts.every((count, age) => count === ONE_RECONNECT[age]) ? ONE_RECONNECT : counts;
+  }
+}
+
+function isNormalEnd(reason: DisconnectReason | undefined): boolean {
+  return reason === 'client-disconnect' || reason === 'hub-shutdown';
 }
 
 /** Lists every field, so that all connections share one compact object layout. */

@@ -3,6 +3,7 @@
 import type { Hub, Timer } from '../../../port/index.ts';
 import { type DeviceStateRecords, encodeDeviceState } from '../../sessions/state-records/device-state.ts';
 import type { DeviceHistory } from './device-history.ts';
+import type { DeviceRecord } from './device-record.ts';
 
 /** The minimum time between writes. A change after a quiet period is written at once. */
 const WRITE_INTERVAL_MS = 100;
@@ -14,6 +15,8 @@ export class DeviceStore {
   readonly #history: DeviceHistory;
   readonly #records: DeviceStateRecords;
   readonly #changed = new Set<string>();
+  /** The devices whose only change is a repeated refusal. That waits for another change, or for the shutdown. */
+  readonly #refusedAgain = new Set<string>();
   /** The devices that may have a record. */
   readonly #stored = new Set<string>();
   /** The values of {@link noteWriting}, until the device's next turn to be written. */
@@ -47,14 +50,22 @@ export class DeviceStore {
 
   /** Call when a device has connected, disconnected or left the history. */
   noteChanged(clientId: string): void {
-    if (this.#stateOf(clientId) !== undefined || this.#stored.has(clientId)) this.#changed.add(clientId);
+    this.#refusedAgain.delete(clientId);
+    if (this.#keptRecord(clientId) !== undefined || this.#stored.has(clientId)) this.#changed.add(clientId);
     else this.#changed.delete(clientId);
     this.#schedule();
+  }
+
+  noteRefused(clientId: string, isRepeat: boolean): void {
+    if (this.#keptRecord(clientId) === undefined) return;
+    if (isRepeat) this.#refusedAgain.add(clientId);
+    else this.noteChanged(clientId);
   }
 
   /** Resolves when every change has been written, or a write has failed. */
   async settled(): Promise<void> {
     await this.#writing;
+    for (const clientId of this.#refusedAgain) this.noteChanged(clientId);
     this.#timer?.cancel();
     await this.#start();
   }
@@ -64,9 +75,13 @@ export class DeviceStore {
     this.#timer?.cancel();
   }
 
-  /** While states are not kept, a record is deleted as soon as it is outdated. */
-  #stateOf(clientId: string) {
-    return this.#history.keepsStates ? this.#history.records.get(clientId)?.state : undefined;
+  /**
+   * While states are not kept, a record is deleted as soon as it is outdated. A client ID that was only refused is
+   * kept only if it is an added device, because anyone can invent others.
+   */
+  #keptRecord(clientId: string): DeviceRecord | undefined {
+    const record = this.#history.keepsStates ? this.#history.records.get(clientId) : undefined;
+    return record?.connectCount === 0 && !this.#hub.users.devices.added.has(clientId) ? undefined : record;
   }
 
   #schedule(): void {
@@ -95,7 +110,7 @@ export class DeviceStore {
       const values = new Map<string, Buffer | null>();
       for (const clientId of clientIds.slice(start, start + DEVICES_PER_WRITE)) {
         if (!this.#changed.delete(clientId)) continue;
-        const state = this.#stateOf(clientId);
+        const state = this.#keptRecord(clientId)?.state;
         const value = state === undefined ? null : encodeDeviceState(state);
         const written = this.#writtenElsewhere.get(clientId);
         this.#writtenElsewhere.delete(clientId);

@@ -46,6 +46,8 @@ export class Devices {
     this.history.keepsStates = options.lastValues;
     this.history.retentionMs = options.deviceRetentionMs;
     this.history.onRemoved = (clientId, partition) => this.#stores.get(partition)?.noteChanged(clientId);
+    this.history.onRefused = (clientId, partition, isRepeat) =>
+      this.#stores.get(partition)?.noteRefused(clientId, isRepeat);
     this.#topic = new EventTopic(hub, 'clientEventsTopic');
     this.#topicName = this.#topic.name;
     this.#stopListening = hub.cluster.multiNode?.peers.handle(DROPPED_METHOD, (dropped: Dropped) => {

@@ -2,14 +2,26 @@
 //
 //   key: `d`; client ID
 //   value: version = 1; the state as JSON
-import type { AppendRejected, DeviceConnection, DeviceCounters, LastPublished } from '../../../port/index.ts';
+import type {
+  AppendRejected,
+  DeviceConnection,
+  DeviceCounters,
+  DeviceRefusal,
+  LastPublished,
+} from '../../../port/index.ts';
 import { openRecord } from './log-positions.ts';
 import { RecordWriter } from './record-bytes.ts';
 
 const VERSION = 1;
 
 export interface DeviceState extends Omit<DeviceCounters, 'refusals'> {
+  /** A placeholder if `connects` is 0. */
   readonly connection: DeviceConnection;
+  /** The connections before it, newest first. */
+  readonly earlier?: readonly DeviceConnection[] | undefined;
+  readonly refusals?: { readonly count: number; readonly last: readonly DeviceRefusal[] } | undefined;
+  /** The number of the newest period, and then the counts of the periods, newest first. */
+  readonly reconnects?: readonly number[] | undefined;
   readonly countedSinceMs?: number | undefined;
   readonly lastSeenMs: number | undefined;
   readonly lastPublished: LastPublished | undefined;

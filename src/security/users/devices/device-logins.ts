@@ -178,8 +178,9 @@ export class HubDeviceLogins implements DeviceLogins {
       const hasDenyRules =
         hasExternalLogins() || (typeof found !== 'string' && found.entry.passwordHash === undefined);
       const removedAtMs = this.#nowMs();
+      const formerlyAddedAtMs = typeof found === 'string' ? undefined : found.entry.addedAtMs;
       return {
-        entry: { source: 'runtime', tokens: [], removedAtMs, hasDenyRules },
+        entry: { source: 'runtime', tokens: [], removedAtMs, formerlyAddedAtMs, hasDenyRules },
         alongside: () => [
           ...generations.deletion(name),
           ...assignments.removal(name, removedAtMs),

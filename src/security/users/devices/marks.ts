@@ -5,6 +5,7 @@ import type { StoredUser } from '../stored-user.ts';
 export class DeviceMarkIndex implements DeviceMarks {
   readonly added = new Map<string, number>();
   readonly removed = new Map<string, number>();
+  readonly formerlyAdded = new Map<string, number>();
   readonly #listeners = new Set<(names: readonly string[]) => void>();
 
   onChange(listener: (names: readonly string[]) => void): () => void {
@@ -14,6 +15,7 @@ export class DeviceMarkIndex implements DeviceMarks {
 
   /** Returns whether the index has changed. */
   update(name: string, entry: StoredUser | undefined): boolean {
+    assign(this.formerlyAdded, name, entry?.formerlyAddedAtMs);
     const hasMarkChanged = assign(this.added, name, entry?.addedAtMs);
     return assign(this.removed, name, entry?.removedAtMs) || hasMarkChanged;
   }

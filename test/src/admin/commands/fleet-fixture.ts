@@ -66,15 +66,18 @@ export async function allow(node: Node, name: string, operation: string, filter:
   expect(await call(node, 'admin', 'access/rules', { rules })).not.toHaveProperty('error');
 }
 
-export async function connectDevice(node: Node, name: string, ...groups: string[]) {
-  const login: Partial<IConnectPacket> = {
+export function loginOf(name: string): Partial<IConnectPacket> {
+  return {
     clientId: name,
     username: name,
     password: Buffer.from(passwords.get(name) ?? PASSWORD),
     clean: false,
     properties: { sessionExpiryInterval: 3600 },
   };
-  const device = await connect(node.mqttPort, login);
+}
+
+export async function connectDevice(node: Node, name: string, ...groups: string[]) {
+  const device = await connect(node.mqttPort, loginOf(name));
   await subscribe(device, ...[name, '@all', ...groups].map((level) => `commands/${level}/#`));
   return device;
 }
