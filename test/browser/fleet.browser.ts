@@ -169,9 +169,10 @@ it.each([
 it('hints that a device has not subscribed, and says that a cancelled command was already sent', async () => {
   const { results } = await site.api('device-logins:add', { devices: [{ name: 'valve' }] });
   const customHandleAcks = () => undefined;
-  const valve = await site.mqtt('valve', results[0].password, {
+  const valve = await site.mqtt('valve', {
+    username: 'valve',
+    password: results[0].password,
     clean: false,
-    protocolVersion: 5,
     properties: { sessionExpiryInterval: 3600 },
     customHandleAcks,
   });

@@ -1,8 +1,9 @@
 // The facts about a device and its commands stay true through restarts and removals.
-import { afterAll, expect, it, vi } from 'vitest';
+import { afterAll, expect, it } from 'vitest';
 import { startHub } from '../../../helpers/hub.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { connect, subscribe } from '../../../helpers/mqtt-operations.ts';
+import { untilTrue } from '../../../helpers/wait.ts';
 import {
   addDevices,
   allow,
@@ -59,15 +60,15 @@ it('keeps refusals, warnings and counts through a restart', async () => {
 });
 
 it('writes nothing for a refusal that repeats the previous one', async () => {
-  const records = () => node.broker.hub.topics.get('__mqtt_sessions').partitions[0].logEndOffset;
+  const records = () => node.broker.hub.topics.get('__mqtt_sessions').partitions.reduce((sum, log) => sum + log.logEndOffset, 0);
   await addDevices(node, 'stubborn', 'marker');
   const before = records();
   await refuse('stubborn');
-  await vi.waitUntil(() => records() > before);
+  await untilTrue(() => records() > before);
   for (let count = 0; count < 20; count++) await refuse('stubborn');
   const repeated = records();
   await refuse('marker');
-  await vi.waitUntil(() => records() > repeated);
+  await untilTrue(() => records() > repeated);
   // A period of five minutes may have begun meanwhile.
   expect(records() - before).toBeLessThanOrEqual(3);
 });
@@ -101,7 +102,7 @@ it.each(['@all', '@north'])('counts the devices that were removed after a comman
   const { id, counts } = await send(node, to);
   await take(device);
   const result = (query = '') => call(node, 'backend', `commands/${id}${query}`);
-  await expect.poll(result).toMatchObject({ counts: { acknowledged: 1 } });
+  await expect.poll(() => result()).toMatchObject({ counts: { acknowledged: 1 } });
   await addDevices(node, late);
   await allow(node, late, 'read', 'commands/@north/#');
   await change('remove', done, queued, sessionless, other, late);
