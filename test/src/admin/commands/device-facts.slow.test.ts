@@ -60,7 +60,8 @@ it('keeps refusals, warnings and counts through a restart', async () => {
 });
 
 it('writes nothing for a refusal that repeats the previous one', async () => {
-  const records = () => node.broker.hub.topics.get('__mqtt_sessions').partitions.reduce((sum, log) => sum + log.logEndOffset, 0);
+  const records = () =>
+    node.broker.hub.topics.get('__mqtt_sessions').partitions.reduce((sum, log) => sum + log.logEndOffset, 0);
   await addDevices(node, 'stubborn', 'marker');
   const before = records();
   await refuse('stubborn');
