@@ -2,7 +2,7 @@
 import type { DeviceRole, DeviceTemplates, HubSettings } from '../port/index.ts';
 import { intersects, type Pattern } from './pattern.ts';
 import { coversFilter, filterPattern } from './reach.ts';
-import { isTopicName, matchesAny, matchesFilter } from './topic-filter.ts';
+import { isTopicName, levelAt, matchesAny, matchesFilter } from './topic-filter.ts';
 
 export const NAME_LEVEL = '{user}';
 
@@ -60,12 +60,11 @@ export class DeviceTopics {
 
   /** The name of a command's device, `@GROUP` or `@all`. Undefined if the topic is not that of a command. */
   targetOf(topic: string): string | undefined {
-    const levels = topic.split('/');
     if (matchesAny(this.templates.broadcasts, topic)) return ALL;
-    const index = this.templates.commands.findIndex((_, at) =>
-      matchesFilter(this.allCommandFilters[at]!, topic),
-    );
-    return index < 0 ? undefined : levels[this.#nameLevels[index]!];
+    for (let index = 0; index < this.#nameLevels.length; index++)
+      if (matchesFilter(this.allCommandFilters[index]!, topic))
+        return levelAt(topic, this.#nameLevels[index]!);
+    return undefined;
   }
 
   /** Whether a subscription with this filter can receive a topic for which {@link isCommand} holds. */

@@ -1,6 +1,6 @@
 // The `match` pattern of a mapping rule: a topic filter (section 4.7) with named captures, such as
 // `plant/{site}/+/telemetry/#`. Matching takes linear time.
-import { isTopicFilter } from './topic-filter.ts';
+import { isTopicFilter, levelEnd } from './topic-filter.ts';
 
 export type PatternLevel =
   | { readonly kind: 'literal'; readonly text: string }
@@ -84,11 +84,6 @@ function capturesOf({ levels }: Pattern, topic: string): Captures {
     start = end + 1;
   }
   return captures;
-}
-
-function levelEnd(topic: string, start: number): number {
-  const slash = topic.indexOf('/', start);
-  return slash < 0 ? topic.length : slash;
 }
 
 const NO_CAPTURES: Captures = new Map();

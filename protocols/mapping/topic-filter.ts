@@ -11,6 +11,19 @@ export function levelCount(topic: string): number {
   return count;
 }
 
+/** The position of the slash after the level that starts at `start`, or the topic's length. */
+export function levelEnd(topic: string, start: number): number {
+  const slash = topic.indexOf('/', start);
+  return slash < 0 ? topic.length : slash;
+}
+
+/** Like `topic.split('/')[depth]`, without the other levels. */
+export function levelAt(topic: string, depth: number): string | undefined {
+  let start = 0;
+  for (let skipped = 0; skipped < depth; skipped++) start = levelEnd(topic, start) + 1;
+  return start > topic.length ? undefined : topic.slice(start, levelEnd(topic, start));
+}
+
 export function wildcardCount(filter: string): number {
   let count = 0;
   for (let at = 0; at < filter.length; at++) {
@@ -84,8 +97,7 @@ export function matchesFilter(filter: string, topic: string): boolean {
     const code = filter.charCodeAt(index);
     if (code === HASH) return true;
     if (code === PLUS) {
-      const end = topic.indexOf('/', at);
-      at = end < 0 ? topic.length : end;
+      at = levelEnd(topic, at);
     } else if (at === topic.length)
       return code === SLASH && filter.endsWith('#') && index === filter.length - 2;
     else if (code !== topic.charCodeAt(at++)) return false;

@@ -8,6 +8,9 @@ import type { RecordTopics } from '../../sessions/subscriptions/record-topic.ts'
 import { MessageView } from '../../wire/records/message-view.ts';
 import { DecodedRecord } from './decoded-record.ts';
 
+/** A shorter range is a few lone messages, such as the commands to a fleet. */
+const BURST_BYTES_MIN = 4096;
+
 interface RecordReaderOptions {
   readonly cursor: RecordCursor;
   readonly clock: Clock;
@@ -33,6 +36,7 @@ export class RecordReader extends DecodedRecord {
   #hasSameAttributes = false;
   #isLastMatchDecoded = false;
   #isUnread = false;
+  #isLone = false;
   /** A view of the cursor's bytes, created on demand. */
   #view: DataView | undefined;
 
@@ -57,6 +61,7 @@ export class RecordReader extends DecodedRecord {
     this.#cursor.reset(range);
     this.isReplay = this.wasOffline = false;
     this.#isUnread = false;
+    this.#isLone = range.end - range.start < BURST_BYTES_MIN;
     this.#lastMatch = undefined;
     this.message.beginRange(range.bytes, range.end);
   }
@@ -126,7 +131,7 @@ export class RecordReader extends DecodedRecord {
     this.#lastAttributesEnd = cursor.attributesEnd;
     if (lastMatch !== undefined && this.#hasSameAttributes) return lastMatch;
     this.#lastTopics = topics;
-    const match = topics.match(cursor, name);
+    const match = topics.match(cursor, name, this.#isLone);
     this.#lastMatch = cursor.headerCount === 0 && topics.matchedByAttribute(cursor) ? match : undefined;
     this.#isLastMatchDecoded = false;
     return match;

@@ -40,6 +40,8 @@ export class AddressWatch {
   readonly #watched = new Map<Partition, () => void>();
   /** By reason and device, oldest first. */
   readonly #reported = new Map<string, WrongAddress>();
+  /** The results of `storesCommands` for the watched topics, until the next {@link update}. */
+  readonly #storesCommands = new Map<string, boolean>();
   readonly #stopListening: (() => void)[];
   #isUpdateDue = false;
   #isClosed = false;
@@ -67,6 +69,7 @@ export class AddressWatch {
 
   /** Call when the templates of the devices' topics may have changed. */
   update(): void {
+    this.#storesCommands.clear();
     if (this.#isUpdateDue) return;
     this.#isUpdateDue = true;
     queueMicrotask(() => {
@@ -129,11 +132,11 @@ export class AddressWatch {
       tailer = hub.follow(partition, {
         fromOffset: position,
         maxBytes: RANGE_BYTES_MAX,
-        onRange: async (range) => {
+        onRange: (range) => {
           const written = this.#examine(partition, range, position, newFrom);
           position = range.nextOffset;
-          await Promise.all(written);
-          await yieldIfDue('maintenance');
+          if (written.length === 0) return yieldIfDue('maintenance');
+          return Promise.all(written).then(() => yieldIfDue('maintenance'));
         },
         onRewind: () => {
           stop();
@@ -151,11 +154,12 @@ export class AddressWatch {
 
   /** Returns the writes of the receipts. */
   #examine(log: Partition, range: RecordRange, from: number, newFrom: number): Promise<unknown>[] {
-    const [hub, cursor] = [this.#hub, this.#cursor];
+    const hub = this.#hub;
+    const cursor = this.#cursor;
     const { topic, partition } = log;
     const name = mappingOf(hub).nameOf(topic, partition);
     // In a topic that only has redirected commands, a device's name is an ordinary key.
-    const expectsCommands = storesCommands(hub, topic);
+    const expectsCommands = this.#storesCommands.getOrInsertComputed(topic, () => storesCommands(hub, topic));
     const written: Promise<unknown>[] = [];
     for (cursor.reset(range); cursor.nextBatch();)
       while (cursor.nextRecord()) {

@@ -108,22 +108,25 @@ export class MatchCache<Subscriber> {
     return match.version === this.#tree.version;
   }
 
-  /** Computes the match for a valid topic name, and caches it if the topic is likely to return soon. */
-  find(bytes: Uint8Array, start: number, end: number, seed = 0): Match<Subscriber> {
-    const isOutdated = this.#cache.get(bytes, start, end, seed) !== undefined;
-    const isCached = isOutdated || this.#cache.admits(bytes, start, end, seed);
-    const encodedTopic = (isCached ? this.#cachedSlabs : this.#uncachedSlabs).allocate(2 + end - start);
-    encodedTopic.writeUInt16BE(end - start, 0);
-    encodedTopic.set(bytes.subarray(start, end), 2);
-    const key = encodedTopic.subarray(2);
-    const topic = key.toString('utf8');
+  /**
+   * Computes the match for a valid topic name, and caches it if the topic is likely to return soon.
+   * @param isLone the record is not part of a burst, so a match is worth caching only if it has many subscriptions
+   */
+  find(bytes: Buffer, start: number, end: number, seed = 0, isLone = false): Match<Subscriber> {
+    const topic = bytes.toString('utf8', start, end);
     const rule = (seed > 0 ? this.#mappings.rules[seed] : this.#mappings.findRule(topic))?.rule;
     const delivers = rule?.direction !== 'in';
     const { subscriptions, deferred } = delivers
       ? this.#tree.find(topic)
       : { subscriptions: [], deferred: [] };
+    const isOutdated = this.#cache.get(bytes, start, end, seed) !== undefined;
+    const isCheap = isLone && subscriptions.length <= FEW_DELIVERIES_MAX && deferred.length === 0;
+    const isCached = isOutdated || (!isCheap && this.#cache.admits(bytes, start, end, seed));
+    const encodedTopic = (isCached ? this.#cachedSlabs : this.#uncachedSlabs).allocate(2 + end - start);
+    encodedTopic.writeUInt16BE(end - start, 0);
+    bytes.copy(encodedTopic, 2, start, end);
     const match: Match<Subscriber> = {
-      key,
+      key: encodedTopic.subarray(2),
       seed,
       topic,
       encodedTopic,
@@ -140,7 +143,7 @@ export class MatchCache<Subscriber> {
     };
     if (subscriptions.length >= match.deliveries.length + OVERLAPS_MAX) this.#deferOverlaps(subscriptions);
     // The match must name the subscribers that were just deferred, because the caller may search the tree again.
-    if (!this.isCurrent(match)) return this.find(bytes, start, end, seed);
+    if (!this.isCurrent(match)) return this.find(bytes, start, end, seed, isLone);
     if (isCached) this.#addToCache(match, 1 + subscriptions.length + (match.deferred?.size ?? 0));
     return match;
   }

@@ -41,12 +41,20 @@ export class RecordTopics<Subscriber> {
     return this.#mappings.visibilityOf(kafkaTopic);
   }
 
-  match(cursor: RecordCursor, name: KafkaTopicName): Match<Subscriber> {
+  /** @param isLone see {@link MatchCache.find} */
+  match(cursor: RecordCursor, name: KafkaTopicName, isLone = false): Match<Subscriber> {
     const record = this.#record.read(cursor, name);
     const { bytes, start, end, copy } = record;
-    if (record.by === 'publish') return this.#observe(this.matchValidTopic(bytes, start, end), name);
+    if (record.by === 'publish')
+      return this.#observe(this.matchValidTopic(bytes, start, end, 0, isLone), name);
     const downlink = name.isDownlink ? this.#mappings.findDownlink(record.text, name.text) : undefined;
-    const match = this.matchValidTopic(bytes, start, end, downlink && this.#mappings.rules.indexOf(downlink));
+    const match = this.matchValidTopic(
+      bytes,
+      start,
+      end,
+      downlink && this.#mappings.rules.indexOf(downlink),
+      isLone,
+    );
     if (record.isImitation(match.topic))
       return { ...match, delivers: false, deliveries: [], deferred: undefined };
     this.#observe(match, name);
@@ -89,9 +97,16 @@ export class RecordTopics<Subscriber> {
   }
 
   /** @param downlink see {@link Match.seed} */
-  matchValidTopic(bytes: Buffer, start: number, end: number, downlink = 0): Match<Subscriber> {
+  matchValidTopic(
+    bytes: Buffer,
+    start: number,
+    end: number,
+    downlink = 0,
+    isLone = false,
+  ): Match<Subscriber> {
     return (
-      this.#matches.getCached(bytes, start, end, downlink) ?? this.#matches.find(bytes, start, end, downlink)
+      this.#matches.getCached(bytes, start, end, downlink) ??
+      this.#matches.find(bytes, start, end, downlink, isLone)
     );
   }
 }

@@ -209,6 +209,18 @@ describe('cached matches', () => {
     expect(find(matches)).toBe(match);
   });
 
+  it.each([
+    [1, false],
+    [4, true],
+  ])('of a lone record with %d subscribers are kept: %s', (count, isKept) => {
+    const tree = new SubscriptionTree<Subscription<string>>();
+    for (let index = 0; index < count; index++) tree.set(subscription(`s${index}`, 'a/b'));
+    const matches = new MatchCache<string>(tree);
+    const match = matches.find(topic, 1, 4, 0, true);
+    expect(match.deliveries).toHaveLength(count);
+    expect(matches.getCached(topic, 1, 4)).toBe(isKept ? match : undefined);
+  });
+
   it('are invalidated when any subscription changes', () => {
     const tree = new SubscriptionTree<Subscription<string>>();
     const matches = new MatchCache<string>(tree);
