@@ -35,7 +35,7 @@ const HINTS: Readonly<Record<string, string>> = {
   // Only a corrupt MetaStore prevents startup. A corrupt log affects only its partition.
   corrupt: ': restore it from a backup or run `polylog log rebuild-meta` (see docs/operations/repair.md)',
   'disk-full':
-    ': remove other files until `df` shows available space; ext4 keeps the last 5% for root. To prevent this, give the data its own partition, or run `tune2fs -m 0` (see docs/operations/disk-space.md)',
+    ': remove other files until `df` shows available space; ext4 keeps the last 5% for root. To prevent this, give the data its own partition, or run `tune2fs -m 0` (see docs/operations/storage.md#the-data-disk)',
 };
 
 export function startupProblem(error: unknown): StartupProblem {

@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
+import { DeviceRecord } from '../../../../../protocols/mqtt/fleet/devices/device-record.ts';
 import {
   decodeApplied,
   encodeApplied,
@@ -8,6 +9,10 @@ import {
   decodeDelivery,
   hasHeldCommands,
 } from '../../../../../protocols/mqtt/sessions/state-records/delivery-record.ts';
+import {
+  decodeDeviceState,
+  encodeDeviceState,
+} from '../../../../../protocols/mqtt/sessions/state-records/device-state.ts';
 import {
   decodeHeld,
   encodeHeld,
@@ -123,4 +128,16 @@ it('reads the claims and the further chunks of owed topics, which are no subscri
   });
   expect([encodeHeld(record), encodeOwed(['commands/pump/b'])]).toEqual([held, owed]);
   expect([held!, owed!].flatMap(decodeSubscriptions)).toEqual([]);
+});
+
+it("reads and writes a device's earlier connections, refusals and reconnects", () => {
+  const [flapping, refused] = recordsOf('device-state-2.txt').map((value) => {
+    const record = new DeviceRecord(0);
+    record.restore(decodeDeviceState(value));
+    expect(encodeDeviceState(record.state)).toEqual(value);
+    return record;
+  });
+  expect(flapping.connections.map(({ address }) => address)).toEqual(['192.0.2.2', '192.0.2.1']);
+  expect(flapping.reconnects(1_800_000_005_000)).toBe(1);
+  expect(refused).toMatchObject({ connections: [], refusals: [{ reason: 'Invalid credentials' }] });
 });
