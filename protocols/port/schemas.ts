@@ -3,6 +3,7 @@
 import type { DecoderOptions, ValueDecoder } from './decoding.ts';
 import type { MetricSink } from './metrics.ts';
 import type { Principal } from './security.ts';
+import type { TopicView } from './topics.ts';
 
 export type SchemaType = 'AVRO' | 'JSON' | 'PROTOBUF';
 
@@ -107,6 +108,10 @@ export interface Schemas {
   loadReader(id: number): Promise<SchemaReader | undefined>;
   /** Loads the decoders on first use. The registry is read only when a record names a schema. */
   openDecoder(options: DecoderOptions): Promise<ValueDecoder>;
+  /** Durably notes that a Kafka topic holds Sparkplug messages, so that retention spares their births. Cheap to repeat. */
+  noteSparkplug(topic: string): void;
+  /** Whether the topic has been noted on any node, is named after Sparkplug, or has it among its newest records. */
+  holdsSparkplug(topic: TopicView): Promise<boolean>;
   /** Whether the principal may read a subject that has this schema, or that refers to it. */
   mayRead(principal: Principal, id: number): boolean;
   /** Applies the access rules, and audits changes. Rejects only for an internal error. */

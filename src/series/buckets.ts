@@ -1,5 +1,5 @@
 // A table of buckets, with one row per series and bucket. Rows can be merged in any order, because the first and last
-// readings carry their timestamps and offsets.
+// readings carry their timestamps, arrival stamps and offsets.
 
 /** Positions within a row. */
 export const COLUMN = 0;
@@ -10,22 +10,35 @@ export const MAX = 4;
 export const SUM = 5;
 export const FIRST = 6;
 export const FIRST_MS = 7;
-const FIRST_OFFSET = 8;
-export const LAST = 9;
-export const LAST_MS = 10;
-const LAST_OFFSET = 11;
-export const RESETS = 12;
-export const ROW_LENGTH = 13;
+export const FIRST_STAMP = 8;
+export const FIRST_OFFSET = 9;
+export const LAST = 10;
+export const LAST_MS = 11;
+export const LAST_STAMP = 12;
+export const LAST_OFFSET = 13;
+export const RESETS = 14;
+export const ROW_LENGTH = 15;
 
 /** Estimated memory of a column, apart from its names. */
 const COLUMN_BYTES = 96;
+
+/** The rows of `other` count a field's values that were not numbers. states.ts describes the last five. */
+export type ColumnKind = 'number' | 'other' | 'current' | 'dated' | 'null' | 'gap' | 'lifecycle';
 
 /** Identifies a series. */
 export interface Column {
   readonly topic: string;
   readonly field: string;
-  /** False for the rows that count a field's values that were not numbers. */
-  readonly isNumber: boolean;
+  readonly kind: ColumnKind;
+  /** The topic of the messages, if it differs. The values of a Sparkplug birth belong to the series of the data topic. */
+  readonly source?: string | undefined;
+}
+
+/** Orders readings. The stamp is 0 except in Sparkplug, whose series span several partitions. */
+export interface Position {
+  readonly timestampMs: number;
+  readonly stamp: number;
+  readonly offset: number;
 }
 
 /** The immutable form of a table, for other threads and the cache. */
@@ -45,8 +58,8 @@ export class BucketTable {
   rows = new Float64Array(16 * ROW_LENGTH);
   rowCount = 0;
   #columnBytes = 0;
-  readonly #numbers = new Map<string, Map<string, OpenColumn>>();
-  readonly #others = new Map<string, Map<string, OpenColumn>>();
+  /** By kind, field and topic. */
+  readonly #byKind = new Map<ColumnKind, Map<string, Map<string, OpenColumn>>>();
   readonly #reading = new Float64Array(ROW_LENGTH);
 
   /** The estimated size of the packed table. */
@@ -54,35 +67,36 @@ export class BucketTable {
     return this.#columnBytes + this.rowCount * ROW_LENGTH * Float64Array.BYTES_PER_ELEMENT;
   }
 
-  findColumn(topic: string, field: string, isNumber: boolean): OpenColumn | undefined {
-    return (isNumber ? this.#numbers : this.#others).get(field)?.get(topic);
+  findColumn(topic: string, field: string, kind: ColumnKind, source?: string): OpenColumn | undefined {
+    return this.#byKind.get(kind)?.get(field)?.get(keyOf(topic, source));
   }
 
-  openColumn(topic: string, field: string, isNumber: boolean): OpenColumn {
-    const known = this.findColumn(topic, field, isNumber);
+  openColumn(topic: string, field: string, kind: ColumnKind, source?: string): OpenColumn {
+    const known = this.findColumn(topic, field, kind, source);
     if (known !== undefined) return known;
-    const column = { topic, field, isNumber, index: this.columns.length, positions: new Map() };
-    const byField = isNumber ? this.#numbers : this.#others;
-    byField.set(field, (byField.get(field) ?? new Map()).set(topic, column));
+    const column = { topic, field, kind, source, index: this.columns.length, positions: new Map() };
+    this.#byKind
+      .getOrInsertComputed(kind, () => new Map())
+      .getOrInsertComputed(field, () => new Map())
+      .set(keyOf(topic, source), column);
     this.columns.push(column);
-    this.#columnBytes += COLUMN_BYTES + 2 * (topic.length + field.length);
+    this.#columnBytes += COLUMN_BYTES + 2 * (topic.length + field.length + (source?.length ?? 0));
     return column;
   }
 
-  /** @param reading undefined counts a value that was not a number */
   addReading(
-    topic: string,
-    field: string,
-    reading: number | undefined,
+    column: OpenColumn,
+    reading: number,
     startMs: number,
-    { timestampMs, offset }: { readonly timestampMs: number; readonly offset: number },
+    { timestampMs, stamp, offset }: Position,
   ): void {
     const row = this.#reading;
     row[COUNT] = 1;
-    row[MIN] = row[MAX] = row[SUM] = row[FIRST] = row[LAST] = reading ?? 0;
+    row[MIN] = row[MAX] = row[SUM] = row[FIRST] = row[LAST] = reading;
     row[FIRST_MS] = row[LAST_MS] = timestampMs;
+    row[FIRST_STAMP] = row[LAST_STAMP] = stamp;
     row[FIRST_OFFSET] = row[LAST_OFFSET] = offset;
-    this.addRow(this.openColumn(topic, field, reading !== undefined), startMs, row, 0);
+    this.addRow(column, startMs, row, 0);
   }
 
   /** Merges the row at `from` in `source` into a bucket of the column. */
@@ -93,7 +107,9 @@ export class BucketTable {
   }
 
   addAll({ columns, rows }: PackedBuckets): this {
-    const opened = columns.map(({ topic, field, isNumber }) => this.openColumn(topic, field, isNumber));
+    const opened = columns.map(({ topic, field, kind, source }) =>
+      this.openColumn(topic, field, kind, source),
+    );
     for (let at = 0; at < rows.length; at += ROW_LENGTH)
       this.addRow(opened[rows[at + COLUMN]!]!, rows[at + START_MS]!, rows, at);
     return this;
@@ -101,7 +117,7 @@ export class BucketTable {
 
   pack(): PackedBuckets {
     return {
-      columns: this.columns.map(({ topic, field, isNumber }) => ({ topic, field, isNumber })),
+      columns: this.columns.map(({ topic, field, kind, source }) => ({ topic, field, kind, source })),
       rows: this.rows.slice(0, this.rowCount * ROW_LENGTH),
     };
   }
@@ -119,6 +135,11 @@ export class BucketTable {
     for (let index = COUNT; index < ROW_LENGTH; index++) rows[at + index] = source[from + index]!;
     column.positions.set(startMs, at);
   }
+}
+
+/** A topic cannot contain U+0000. */
+function keyOf(topic: string, source: string | undefined): string {
+  return source === undefined ? topic : `${source}\0`;
 }
 
 function mergeRow(rows: Float64Array, at: number, source: Float64Array, from: number): void {
@@ -147,11 +168,12 @@ export function counterReset(previous: number, next: number): number {
   return next < previous ? previous : 0;
 }
 
-/** Orders (value, timestamp, offset) triples. The value decides only between equal offsets of different partitions. */
+/** Orders (value, timestamp, stamp, offset) tuples. The value decides only between equal offsets of different partitions. */
 function compareReadings(left: Float64Array, leftAt: number, right: Float64Array, rightAt: number): number {
   return (
     left[leftAt + 1]! - right[rightAt + 1]! ||
     left[leftAt + 2]! - right[rightAt + 2]! ||
+    left[leftAt + 3]! - right[rightAt + 3]! ||
     left[leftAt]! - right[rightAt]!
   );
 }
@@ -160,4 +182,5 @@ function copyReading(source: Float64Array, from: number, target: Float64Array, a
   target[at] = source[from]!;
   target[at + 1] = source[from + 1]!;
   target[at + 2] = source[from + 2]!;
+  target[at + 3] = source[from + 3]!;
 }

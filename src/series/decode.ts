@@ -1,10 +1,12 @@
 // Adds the readings of encoded values (registered schemas and Sparkplug B) to a block, on the main thread.
 import type { ValueDecoder } from '../../protocols/port/index.ts';
-import { encodedValue, type TopicValue } from '../features/schemas/decoding/encoded-record.ts';
+import { encodedValue } from '../features/schemas/decoding/encoded-record.ts';
 import { readSchemaId } from '../features/schemas/formats/wire.ts';
 import { type Block, BUCKET_BYTES_MAX } from './block.ts';
 import { BucketTable } from './buckets.ts';
 import { MessageReader, plainValue, type ReadingOptions } from './message-reader.ts';
+import type { DeferredValue } from './scan-job.ts';
+import { isLifecycleTopic } from './states.ts';
 
 /** Matches the decoder's reasons for a value beyond one of its limits. An integer with too many bits is malformed. */
 const BEYOND_LIMIT = /\b(exceeds|more than) \d+ (?!bits)/;
@@ -38,7 +40,7 @@ export interface Overflow {
 /** Returns undefined if the query has stopped. */
 export async function decodeRecords(
   block: Block,
-  values: readonly TopicValue[],
+  values: readonly DeferredValue[],
   options: DecodingOptions,
 ): Promise<DecodedBlock | Overflow | undefined> {
   const { decoder, partition } = options;
@@ -46,10 +48,11 @@ export async function decodeRecords(
   const table = new BucketTable().addAll(block.buckets!);
   const bytesMax = table.byteLength + BUCKET_BYTES_MAX;
   const schemas = new Map<number, string | undefined>();
+  const isStates = options.selection.part === 'states';
   let isFinal = true;
   let outage: string | undefined;
   for (const value of values) {
-    if (!options.mayRead(value.topic)) continue;
+    if (!options.mayRead(value.topic) && !(isStates && isLifecycleTopic(value.topic))) continue;
     if (table.byteLength > bytesMax) return { splitOffset: value.offset };
     const turn = options.waitForTurn();
     if (turn !== undefined) await turn;

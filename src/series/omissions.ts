@@ -13,6 +13,10 @@ export const OMISSIONS = {
 
 export type Omission = keyof typeof OMISSIONS;
 
+export function describeOmission(topic: string, omission: Omission): string {
+  return `a message on ${JSON.stringify(topic)} ${OMISSIONS[omission]}`;
+}
+
 /** Whether the readings break their rule. For every other reason, a valid reading may be missing. */
 export function isInvalidReading(reason: string): boolean {
   return reason === 'late' || reason === 'name';

@@ -200,7 +200,8 @@ export class PartitionScan {
 
   #submit(source: ScanJob['source'], { start, end, isClipped }: Piece): Promise<ScanReply | undefined> {
     const query = this.#query;
-    const { selection, range, routing } = query.options;
+    const { selection } = query;
+    const { range, routing } = query.options;
     // For a single topic, buckets cost no more than timestamps, and a query of the next range can use them.
     const isWide = selection.filters.some((filter) => /[+#]/.test(filter));
     const job = {
@@ -222,7 +223,8 @@ export class PartitionScan {
   async #accept(scanned: Block, encoded: ScanReply['encoded'], piece: Piece): Promise<Piece[]> {
     const query = this.#query;
     const { isClipped } = piece;
-    const { range, selection } = query.options;
+    const { selection } = query;
+    const { range } = query.options;
     const { topic, partition } = this.partition;
     if (scanned.buckets === undefined || (encoded !== undefined && isOutside(scanned, query.recordRange)))
       return [];

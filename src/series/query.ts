@@ -26,6 +26,11 @@ export interface Selection {
   readonly grid: Grid;
   /** Whether to omit the counts of values that are missing or are not numbers. */
   readonly isNumbersOnly?: boolean;
+  /**
+   * `states` selects only the data, births and deaths of Sparkplug, as the rows that states.ts describes. `others` selects
+   * everything but the data and births.
+   */
+  readonly part?: 'states' | 'others' | undefined;
 }
 
 export function epochGrid(stepMs: number): Grid {

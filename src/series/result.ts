@@ -4,10 +4,15 @@ import {
   BucketTable,
   COLUMN,
   COUNT,
+  type ColumnKind,
   FIRST,
   FIRST_MS,
+  FIRST_OFFSET,
+  FIRST_STAMP,
   LAST,
   LAST_MS,
+  LAST_OFFSET,
+  LAST_STAMP,
   MAX,
   MIN,
   type OpenColumn,
@@ -17,8 +22,9 @@ import {
   START_MS,
   SUM,
 } from './buckets.ts';
-import { isInvalidReading, OMISSIONS, omissionOf } from './omissions.ts';
+import { describeOmission, isInvalidReading, OMISSIONS, omissionOf } from './omissions.ts';
 import type { TimeRange } from './query.ts';
+import type { StateColumn, StateEvent } from './states.ts';
 
 /** Memory of a row's entry in its column's map, and of the table's spare capacity. */
 const ROW_OVERHEAD_BYTES = 96;
@@ -78,9 +84,12 @@ export class SeriesResult {
   readonly #range: TimeRange;
   readonly #limits: ResultLimits;
   readonly #table = new BucketTable();
+  readonly #isStates: boolean;
   #seriesCount = 0;
 
-  constructor(range: TimeRange, limits: ResultLimits) {
+  /** @param isStates whether only the last reading of each bucket is used, so that a bucket may begin before the range */
+  constructor(range: TimeRange, limits: ResultLimits, isStates = false) {
+    this.#isStates = isStates;
     this.#range = range;
     this.#limits = limits;
   }
@@ -106,16 +115,16 @@ export class SeriesResult {
       const firstMs = rows[at + FIRST_MS]!;
       const lastMs = rows[at + LAST_MS]!;
       if (!visible[rows[at + COLUMN]!] || lastMs < fromMs || firstMs >= toMs) continue;
-      if (firstMs < fromMs || lastMs >= toMs) return false;
+      if ((firstMs < fromMs && !this.#isStates) || lastMs >= toMs) return false;
       inRange.push(at);
     }
     for (const at of inRange) {
-      const { topic, field, isNumber } = columns[rows[at + COLUMN]!]!;
-      const omission = isNumber ? undefined : omissionOf(field);
-      if (isNumber) this.#addNumbers(topic, field, rows, at);
+      const { topic, field, kind, source = topic } = columns[rows[at + COLUMN]!]!;
+      const omission = kind === 'other' ? omissionOf(field) : undefined;
+      if (kind !== 'other') this.#addNumbers(topic, field, kind, rows, at);
       else if (omission === undefined) this.#addOthers(topic, field, rows, at);
       else if (this.#limits.usesTimes?.(rows[at + FIRST_MS]!, rows[at + LAST_MS]!) ?? true)
-        this.markPartial(omission, `a message on ${JSON.stringify(topic)} ${OMISSIONS[omission]}`, topic);
+        this.markPartial(omission, describeOmission(source, omission), topic);
     }
     return true;
   }
@@ -123,21 +132,29 @@ export class SeriesResult {
   /** By topic, then by field. */
   list(): Series[] {
     return this.#table.columns
-      .filter(({ isNumber }) => isNumber)
+      .filter(({ kind }) => kind === 'number')
       .sort((left, right) => compareText(left.topic, right.topic) || compareText(left.field, right.field))
       .map((column) => {
         const { topic, field } = column;
-        const at = this.#table.findColumn(topic, field, false)?.positions.get(0);
+        const at = this.#table.findColumn(topic, field, 'other')?.positions.get(0);
         const notNumbers = at === undefined ? 0 : this.#table.rows[at + COUNT]!;
         return { topic, field, notNumbers, buckets: () => this.#bucketsOf(column) };
       });
   }
 
-  #addNumbers(topic: string, field: string, rows: Float64Array, at: number): void {
+  /** The columns of a selection of states, in no particular order. */
+  states(): StateColumn[] {
+    return this.#table.columns.map((column) => {
+      const { topic, field, kind } = column;
+      return { topic, field, kind, events: () => this.#eventsOf(column) };
+    });
+  }
+
+  #addNumbers(topic: string, field: string, kind: ColumnKind, rows: Float64Array, at: number): void {
     const { seriesMax, pointsMax } = this.#limits;
     const table = this.#table;
     const startMs = rows[at + START_MS]!;
-    const column = table.findColumn(topic, field, true);
+    const column = table.findColumn(topic, field, kind);
     this.earliestMs = Math.min(this.earliestMs, rows[at + FIRST_MS]!);
     if (column === undefined && this.#seriesCount === seriesMax) {
       this.markPartial('series', `more than ${seriesMax} series match; select fewer topics or fields`);
@@ -145,7 +162,7 @@ export class SeriesResult {
       this.markPartial('points', `the result exceeds ${pointsMax} points; use a larger step or fewer series`);
     } else {
       if (column === undefined) this.#seriesCount++;
-      table.addRow(column ?? table.openColumn(topic, field, true), startMs, rows, at);
+      table.addRow(column ?? table.openColumn(topic, field, kind), startMs, rows, at);
     }
   }
 
@@ -155,8 +172,30 @@ export class SeriesResult {
     this.notNumbers += rows[at + COUNT]!;
     const isKept =
       table.columns.length < 10 * this.#limits.seriesMax ||
-      (table.findColumn(topic, field, false) ?? table.findColumn(topic, field, true)) !== undefined;
-    if (isKept) table.addRow(table.openColumn(topic, field, false), 0, rows, at);
+      (table.findColumn(topic, field, 'other') ?? table.findColumn(topic, field, 'number')) !== undefined;
+    if (isKept) table.addRow(table.openColumn(topic, field, 'other'), 0, rows, at);
+  }
+
+  /** The last reading of each bucket, and for births and deaths also the first. */
+  #eventsOf({ positions, kind }: OpenColumn): StateEvent[] {
+    const { rows } = this.#table;
+    const events: StateEvent[] = [];
+    for (const at of positions.values()) {
+      if (kind === 'lifecycle' && rows[at + COUNT]! > 1)
+        events.push({
+          value: rows[at + FIRST]!,
+          timestampMs: rows[at + FIRST_MS]!,
+          stamp: rows[at + FIRST_STAMP]!,
+          offset: rows[at + FIRST_OFFSET]!,
+        });
+      events.push({
+        value: rows[at + LAST]!,
+        timestampMs: rows[at + LAST_MS]!,
+        stamp: rows[at + LAST_STAMP]!,
+        offset: rows[at + LAST_OFFSET]!,
+      });
+    }
+    return events;
   }
 
   *#bucketsOf({ positions }: OpenColumn): Generator<Bucket> {

@@ -5,6 +5,7 @@ import { ownerOf, resourceOwner } from '../../protocols/access/owners.ts';
 import { type Predecessor, predecessorOf } from '../../protocols/mapping/own-history.ts';
 import { intersects } from '../../protocols/mapping/pattern.ts';
 import { filterPattern } from '../../protocols/mapping/reach.ts';
+import { matchesAny } from '../../protocols/mapping/topic-filter.ts';
 import type {
   Partition,
   Principal,
@@ -15,13 +16,14 @@ import type {
 import { yieldIfDue } from '../../storage/base/scheduler.ts';
 import type { ReadingsRule } from '../config/history.ts';
 import type { Block } from './block.ts';
-import type { PackedBuckets } from './buckets.ts';
+import type { Column, PackedBuckets } from './buckets.ts';
 import type { SeriesEngine } from './engine.ts';
 import { ALL_FIELDS } from './fields.ts';
 import { omissionOf } from './omissions.ts';
 import type { Selection, TimeRange } from './query.ts';
 import { type ResultLimits, SeriesResult } from './result.ts';
-import { EARLINESS_MS, SPARKPLUG_RULE } from './samples.ts';
+import { EARLINESS_MS, SPARKPLUG_LATENESS_MS } from './samples.ts';
+import { sourceFilters } from './sparkplug-filters.ts';
 
 export interface QueryOptions extends ResultLimits {
   readonly selection: Selection;
@@ -29,6 +31,8 @@ export interface QueryOptions extends ResultLimits {
   /** Scans each gap in offset order instead of in parallel, so that buckets keep their counter resets. */
   readonly isOrdered?: boolean;
   readonly partitions: readonly Partition[];
+  /** Whether the selected records can include Sparkplug messages. */
+  readonly hasSparkplug: boolean;
   /** These may have acknowledged records that this node does not know of. */
   readonly unconfirmed: ReadonlySet<Partition>;
   /** Whether other partitions may hold matches that are not indexed yet. */
@@ -52,6 +56,8 @@ export class RunningQuery {
   readonly result: SeriesResult;
   readonly owner: string;
   readonly startMs: number;
+  /** That of the options, with the filters of the messages that the series come from. */
+  readonly selection: Selection;
   readonly selectionKey: string;
   /** Equal for queries that may read the same topics and schemas. */
   readonly readerKey: string;
@@ -68,10 +74,12 @@ export class RunningQuery {
 
   constructor(engine: SeriesEngine, options: QueryOptions) {
     const { access, clock } = engine.hub;
-    const { principal, selection, routing } = options;
+    const { principal, routing, hasSparkplug } = options;
+    const selection = { ...options.selection, filters: sourceFilters(options.selection) };
+    this.selection = selection;
     this.engine = engine;
     this.options = options;
-    this.result = new SeriesResult(options.range, options);
+    this.result = new SeriesResult(options.range, options, selection.part === 'states');
     this.owner = resourceOwner(access, principal);
     this.startMs = clock.monotonic();
     const patterns = selection.filters.map((filter) => filterPattern(filter));
@@ -80,12 +88,11 @@ export class RunningQuery {
     const predecessor = predecessorOf(engine.hub, ownerOf(access, principal));
     this.predecessor = predecessor?.filters.some(overlaps) ? predecessor : undefined;
     this.rules = options.rules.filter(applies);
-    this.recordRange = widen(
-      options.range,
-      applies(SPARKPLUG_RULE)
-        ? [...this.rules, SPARKPLUG_RULE]
-        : this.rules.filter(({ time }) => time !== undefined),
-    );
+    const timedRules = this.rules.filter(({ time }) => hasSparkplug || time !== undefined);
+    this.recordRange = widen(options.range, [
+      ...timedRules.map(({ latenessMs }) => latenessMs),
+      ...(hasSparkplug ? [SPARKPLUG_LATENESS_MS] : []),
+    ]);
     this.selectionKey = createHash('sha256')
       .update(JSON.stringify([selection, routing, this.rules]))
       .digest('base64');
@@ -130,21 +137,30 @@ export class RunningQuery {
    */
   async add(buckets: PackedBuckets, kafkaTopic: string, isBeforeRemoval: boolean): Promise<boolean> {
     const visible: boolean[] = [];
-    for (const { topic, field } of buckets.columns) {
+    for (const column of buckets.columns) {
       const turn = this.waitForTurn();
       if (turn !== undefined) {
         await turn;
         if (this.isStopped()) return true;
       }
-      visible.push(
-        this.mayRead(topic, kafkaTopic) &&
-          !(isBeforeRemoval && this.predecessor?.hasTopic(topic)) &&
-          (this.options.accepts?.(topic, omissionOf(field) ? ALL_FIELDS : field) ?? true),
-      );
+      visible.push(this.#isVisible(column, kafkaTopic, isBeforeRemoval));
     }
     const isAdded = this.result.add(buckets, visible);
     this.#reportMemory();
     return isAdded;
+  }
+
+  /** A birth or death is never output. It ends the values that the caller may read, whoever may read the message. */
+  #isVisible({ topic, field, kind, source }: Column, kafkaTopic: string, isBeforeRemoval: boolean): boolean {
+    if (kind === 'lifecycle') return true;
+    const { selection, accepts } = this.options;
+    const isScannedForOthers = source !== undefined || this.selection.filters !== selection.filters;
+    return (
+      (!isScannedForOthers || matchesAny(selection.filters, topic)) &&
+      this.mayRead(source ?? topic, kafkaTopic) &&
+      !(isBeforeRemoval && this.predecessor?.hasTopic(source ?? topic)) &&
+      (accepts?.(topic, kind === 'null' || omissionOf(field) ? ALL_FIELDS : field) ?? true)
+    );
   }
 
   decoderOf(topic: string): Promise<ValueDecoder> {
@@ -171,8 +187,7 @@ export class RunningQuery {
   }
 }
 
-function widen(range: TimeRange, timedRules: readonly ReadingsRule[]): TimeRange {
-  if (timedRules.length === 0) return range;
-  const latenessMs = Math.max(...timedRules.map((rule) => rule.latenessMs));
-  return { fromMs: Math.max(0, range.fromMs - EARLINESS_MS), toMs: range.toMs + latenessMs };
+function widen(range: TimeRange, latenessesMs: readonly number[]): TimeRange {
+  if (latenessesMs.length === 0) return range;
+  return { fromMs: Math.max(0, range.fromMs - EARLINESS_MS), toMs: range.toMs + Math.max(...latenessesMs) };
 }

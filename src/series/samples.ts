@@ -4,16 +4,13 @@ import { type LocalZone, parseTime, UTC } from '../../storage/base/time-text.ts'
 import { timeZoneOf } from '../../storage/base/time-zone.ts';
 import type { ReadingsRule } from '../config/history.ts';
 import { memberOf } from '../features/schemas/formats/decoded-output.ts';
+import { hasBadQuality } from '../features/schemas/formats/sparkplug/quality.ts';
 import type { Omission } from './omissions.ts';
 
 /** A reading that is further ahead of its message comes from a wrong clock, and takes the message's time. */
 export const EARLINESS_MS = 5 * 60_000;
 /** A configured rule that matches a Sparkplug topic changes only the lateness. */
-export const SPARKPLUG_RULE: ReadingsRule = {
-  match: 'spBv1.0/#',
-  time: 'timestamp',
-  latenessMs: 7 * 86_400_000,
-};
+export const SPARKPLUG_LATENESS_MS = 7 * 86_400_000;
 /** From this value on, an integer of an unknown type may be negative. */
 const AMBIGUOUS_INTEGER_MIN = 128;
 
@@ -25,6 +22,10 @@ export interface Sample {
   readonly value: unknown;
   readonly timeMs: number;
   readonly omission?: Omission | undefined;
+  /** Sparkplug: the sample is not the metric's current value. */
+  readonly isHistorical?: boolean;
+  /** Sparkplug: the value has a bad quality, and is no reading. */
+  readonly isBad?: boolean;
 }
 
 export class SampleRule {
@@ -82,6 +83,7 @@ export interface SparkplugMetrics {
     readonly timestamp?: number;
     readonly isHistorical?: boolean;
     readonly value: unknown;
+    readonly properties?: Readonly<Record<string, unknown>>;
   }[];
 }
 
@@ -92,21 +94,30 @@ export function sparkplugSamples(payload: SparkplugMetrics, messageMs: number, l
     parent: Path,
     parentMs: number,
     isBuffered: boolean,
+    isParentBad: boolean,
   ): void => {
-    for (const { name, type, timestamp = parentMs, isHistorical = isBuffered, value } of metrics) {
+    for (const {
+      name,
+      type,
+      timestamp = parentMs,
+      isHistorical = isBuffered,
+      value,
+      properties,
+    } of metrics) {
+      const isBad = isParentBad || hasBadQuality(properties);
       const placed = placeInTime(timestamp, messageMs, latenessMs);
       // A current value may have last changed long ago, or come from a device without a clock.
-      const time = isHistorical ? placed : { timeMs: placed.timeMs };
+      const time = isHistorical ? { ...placed, isHistorical } : { timeMs: placed.timeMs };
       const path = name === undefined ? parent : [...parent, name];
       const isAmbiguous =
-        type === undefined && Number.isInteger(value) && (value as number) >= AMBIGUOUS_INTEGER_MIN;
+        !isBad && type === undefined && Number.isInteger(value) && (value as number) >= AMBIGUOUS_INTEGER_MIN;
       if (name === undefined || isAmbiguous) samples.push({ path, value, ...time, omission: 'birth' });
       else if (Array.isArray(memberOf(value, 'metrics')))
-        visit(value as SparkplugMetrics, path, timestamp, isHistorical);
-      else samples.push({ path, value, ...time });
+        visit(value as SparkplugMetrics, path, timestamp, isHistorical, isBad);
+      else samples.push({ path, value, ...time, isBad });
     }
   };
-  visit(payload, ['values'], payload.timestamp ?? messageMs, false);
+  visit(payload, ['values'], payload.timestamp ?? messageMs, false, false);
   return samples;
 }
 

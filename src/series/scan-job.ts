@@ -4,7 +4,7 @@ import type { PartitionId } from '../../protocols/mapping/topic-name.ts';
 import type { AbortedTransaction, FileSpan, SpanProgress } from '../../protocols/port/index.ts';
 import type { TopicValue } from '../features/schemas/decoding/encoded-record.ts';
 import type { Block, Offsets } from './block.ts';
-import type { ReadingOptions } from './message-reader.ts';
+import type { MessagePosition, ReadingOptions } from './message-reader.ts';
 import type { TimeRange } from './query.ts';
 
 /** A copy of complete batches. */
@@ -13,6 +13,8 @@ export interface Batches {
   readonly nextOffset: number;
   readonly aborted: readonly AbortedTransaction[] | undefined;
 }
+
+export type DeferredValue = TopicValue & MessagePosition;
 
 /** Determines the MQTT topics of a job's records. */
 export interface RecordOrigin {
@@ -40,7 +42,7 @@ export interface ScanReply {
   /** Consecutive blocks from the job's first offset. Empty if the thread could not read a batch. */
   readonly blocks: readonly Block[];
   /** The values that the last block's buckets lack, because only the main thread has schemas and births. */
-  readonly encoded: readonly TopicValue[] | undefined;
+  readonly encoded: readonly DeferredValue[] | undefined;
   /** Set if an extract was not used. */
   readonly refusal?: 'damaged' | 'unselective' | undefined;
   /** Set for a span. */

@@ -3,16 +3,13 @@
 import type { RecordCursor, RecordRange } from '../../protocols/port/index.ts';
 import { markCommittedOnly } from '../../protocols/records/committed.ts';
 import { AttributeFilter, type BatchCursor } from '../../storage/read/index.ts';
-import {
-  looksEncoded,
-  type TopicValue,
-  valueSchemaHeader,
-} from '../features/schemas/decoding/encoded-record.ts';
+import { looksEncoded, valueSchemaHeader } from '../features/schemas/decoding/encoded-record.ts';
 import { type Block, BUCKET_BYTES_MAX, bucketBytesMax, isFullSize, SCANNED_BYTES_MAX } from './block.ts';
 import { BucketTable } from './buckets.ts';
 import type { ExtractedRecord, ExtractSelection } from './extracts/format.ts';
 import { MessageReader, plainValue, VALUE_BYTES_MAX } from './message-reader.ts';
-import type { ScanJob } from './scan-job.ts';
+import type { DeferredValue, ScanJob } from './scan-job.ts';
+import { isInPart } from './states.ts';
 
 /** Bounds the decoding that one job leaves to the main thread. */
 const ENCODED_RECORDS_MAX = 8192;
@@ -28,7 +25,7 @@ export interface RecordSelector {
 
 export class Scanner {
   readonly blocks: Block[] = [];
-  encoded: TopicValue[] | undefined;
+  encoded: DeferredValue[] | undefined;
   readonly #job: ScanJob;
   readonly #cursor: BatchCursor;
   readonly #filter: AttributeFilter;
@@ -160,6 +157,8 @@ export class Scanner {
 
   #add(topic: string, record: RecordCursor | ExtractedRecord): void {
     const { bytes, valueStart, valueEnd } = record;
+    const { part } = this.#job.selection;
+    if (part !== undefined && !isInPart(part, topic, record)) return;
     const reader = this.#reader.open(this.#table, topic, record);
     if (valueEnd - valueStart > VALUE_BYTES_MAX) {
       reader.skip();
@@ -172,10 +171,17 @@ export class Scanner {
   #deferIfEncoded(topic: string, record: RecordCursor | ExtractedRecord): boolean {
     const header = 'header' in record ? record.header : valueSchemaHeader(record);
     if (header === undefined && !looksEncoded(record, topic)) return false;
-    const { bytes, valueStart, valueEnd, offset, timestampMs } = record;
+    const { bytes, valueStart, valueEnd, offset, timestampMs, arrivalStamp } = record;
     const value = new Uint8Array(bytes.subarray(valueStart, valueEnd));
     this.encoded ??= [];
-    this.encoded.push({ topic, offset, timestampMs, value, header: header && new Uint8Array(header) });
+    this.encoded.push({
+      topic,
+      offset,
+      timestampMs,
+      arrivalStamp,
+      value,
+      header: header && new Uint8Array(header),
+    });
     this.#encodedBytes += value.length + topic.length;
     return true;
   }

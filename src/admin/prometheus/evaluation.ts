@@ -1,21 +1,23 @@
 // Evaluates an expression. All scans end before the response starts, so an error can still replace it. Values are then
 // computed one series at a time, as the response is sent.
-import type { Series } from '../../series/result.ts';
+import { seriesKey } from '../series/previous.ts';
 import { resolveResets } from './counter-resets.ts';
 import { ExecutionError } from './errors.ts';
 import { fieldLabel } from './field-label.ts';
+import { findHeld } from './held-values.ts';
 import { combine, type MatchGroup, matchKey } from './matching.ts';
 import { type Computation, type Labels, type OutputSeries, withoutName } from './output-series.ts';
-import { type Aggregate, type Expression, METRIC } from './promql.ts';
+import { type Aggregate, type Expression, METRIC, type WindowFunction } from './promql.ts';
 import type { Scans } from './scans.ts';
 import { Selector } from './selector.ts';
-import { evaluateWindows, type Steps, scanOf, stepCount, type Values } from './windows.ts';
+import { evaluateWindows, type StepSeries, type Steps, scanOf, stepCount, type Values } from './windows.ts';
 
-/** A selector gives the last reading within this time. */
+/** A selector gives the last reading within this time, except of a Sparkplug metric. */
 const LOOKBACK_MS = 5 * 60_000;
 /** Series times steps, per selector. It bounds the time of the evaluation. */
 const SAMPLES_MAX = 20_000_000;
 
+type SeriesName = Pick<StepSeries, 'topic' | 'field'>;
 type Node<Kind> = Extract<Expression, { kind: Kind }>;
 
 /** `min` and `max` ignore NaN unless every value is NaN. */
@@ -44,7 +46,7 @@ export class Evaluation {
           { labels: {}, compute: () => afterPause(() => Array(stepCount(this.#steps)).fill(node.value)) },
         ];
       case 'selector':
-        return this.#window({ ...node, kind: 'window', name: 'last_over_time', rangeMs: LOOKBACK_MS });
+        return this.#selector(new Selector(node.matchers));
       case 'window':
         return this.#window(node);
       case 'aggregate':
@@ -61,26 +63,51 @@ export class Evaluation {
     }
   }
 
+  async #selector(selector: Selector): Promise<OutputSeries[]> {
+    const partitions = await this.#scans.sparkplugPartitions(selector);
+    const part = partitions.length > 0 ? 'others' : undefined;
+    const recent = await this.#read(selector, 'last_over_time', LOOKBACK_MS, part);
+    const held = part === undefined ? [] : await findHeld(this.#scans, selector, this.#steps, partitions);
+    return this.#output(held.length === 0 ? recent : joinSeries(recent, held), true);
+  }
+
   async #window({ matchers, name, rangeMs }: Node<'window'>): Promise<OutputSeries[]> {
-    const selector = new Selector(matchers);
+    return this.#output(await this.#read(new Selector(matchers), name, rangeMs), name === 'last_over_time');
+  }
+
+  async #read(
+    selector: Selector,
+    name: WindowFunction,
+    rangeMs: number,
+    part?: 'others',
+  ): Promise<StepSeries[]> {
     const windows = { ...this.#steps, name, rangeMs };
     const isCounter = name === 'rate' || name === 'increase';
     let list = await this.#scans.find(selector, {
       ...scanOf(windows),
+      part,
       isOrdered: isCounter,
       usesTimes: (firstMs, lastMs) => nextStepMs(windows, firstMs) - rangeMs < lastMs,
     });
-    const steps = stepCount(windows);
+    if (isCounter) list = await resolveResets(this.#scans, selector, list);
+    return list.map(({ topic, field, buckets }) => ({
+      topic,
+      field,
+      values: () => evaluateWindows(windows, buckets()),
+    }));
+  }
+
+  #output(list: readonly StepSeries[], keepsName: boolean): Promise<OutputSeries[]> {
+    const steps = stepCount(this.#steps);
     if (list.length * steps > SAMPLES_MAX)
       throw new ExecutionError(
         'execution',
         `${list.length} series of ${steps} steps exceed ${SAMPLES_MAX} samples; use a larger step or fewer series`,
       );
-    if (isCounter) list = await resolveResets(this.#scans, selector, list);
     const labelsOf = labeller(list);
     return this.#map(list, (series) => ({
-      labels: name === 'last_over_time' ? labelsOf(series) : withoutName(labelsOf(series)),
-      compute: () => afterPause(() => evaluateWindows(windows, series.buckets())),
+      labels: keepsName ? labelsOf(series) : withoutName(labelsOf(series)),
+      compute: () => afterPause(series.values),
     }));
   }
 
@@ -149,7 +176,7 @@ export class Evaluation {
 }
 
 /** Returns a function that gives each series distinct labels. In Prometheus, an empty label is an absent one. */
-export function labeller(list: readonly Series[]): (series: Series) => Labels {
+export function labeller(list: readonly SeriesName[]): (series: SeriesName) => Labels {
   const taken = new Set<string>();
   if (list.some(({ field }) => field.includes('"')))
     for (const { topic, field } of list) taken.add(`${topic}\0${field}`);
@@ -159,6 +186,20 @@ export function labeller(list: readonly Series[]): (series: Series) => Labels {
     else if (label !== field) taken.add(`${topic}\0${label}`);
     return { __name__: METRIC, ...(label !== '' && { field: label }), topic };
   };
+}
+
+/** Sorts by topic and field. A topic can have had both JSON and Sparkplug messages, and still has one series per field. */
+function joinSeries(recent: readonly StepSeries[], held: readonly StepSeries[]): StepSeries[] {
+  const byKey = new Map(held.map((series) => [seriesKey(series), series]));
+  for (const series of recent) {
+    const other = byKey.get(seriesKey(series));
+    const values = (): Values => {
+      const heldValues = other?.values();
+      return series.values().map((value, step) => value ?? heldValues?.[step]);
+    };
+    byKey.set(seriesKey(series), { ...series, values });
+  }
+  return [...byKey.keys()].sort().map((key) => byKey.get(key)!);
 }
 
 /** The first step at or after the time. */

@@ -1,6 +1,7 @@
 // Runs the scans of one request, which share its limits of time and memory.
+import type { Partition } from '../../../protocols/port/index.ts';
 import { isInvalidReading } from '../../series/omissions.ts';
-import type { Grid, TimeRange } from '../../series/query.ts';
+import type { Grid, Selection, TimeRange } from '../../series/query.ts';
 import type { ResultLimits, Series, SeriesResult } from '../../series/result.ts';
 import { type SeriesRequest, TIMEOUT_MS } from '../series/request.ts';
 import { ExecutionError } from './errors.ts';
@@ -9,13 +10,15 @@ import type { Selector } from './selector.ts';
 const SERIES_MAX = 100_000;
 /** With its labels, a series takes the memory of about this many points. */
 const POINTS_PER_SERIES = 3;
-const POINT_BYTES = 200;
+const POINT_BYTES = 216;
 
-export interface Scan extends Pick<ResultLimits, 'usesTimes'> {
+export interface Scan extends Pick<ResultLimits, 'usesTimes'>, Pick<Selection, 'part'> {
   readonly range: TimeRange;
   readonly grid: Grid;
   readonly timeoutMs?: number;
   readonly isOrdered?: boolean;
+  /** The default is every partition that the filters can reach. */
+  readonly partitions?: readonly Partition[];
 }
 
 export type SeriesFilter = Pick<Selector, 'filters' | 'fields' | 'accepts'> & {
@@ -43,16 +46,34 @@ export class Scans {
 
   /** Returns every selected series. @throws AdminError */
   async find(selector: Selector, scan: Scan): Promise<Series[]> {
-    if (selector.isEmpty) return [];
+    return selector.isEmpty ? [] : (await this.complete(selector, scan)).list();
+  }
+
+  /** Runs a scan whose result must be complete, and counts that against the limits. @throws AdminError */
+  async complete(
+    selector: SeriesFilter & { readonly hasSkipped?: boolean },
+    scan: Scan,
+  ): Promise<SeriesResult> {
     const result = await this.run(selector, scan);
-    requireComplete(result);
-    if (result.partial !== undefined) this.warnings.push(result.partial.message);
+    this.check(result);
     if (selector.hasSkipped)
       throw new ExecutionError(
         'execution',
         'some topics are too long for this pattern; simplify the pattern',
       );
-    return this.keep(result);
+    this.#keptBytes += result.byteLength;
+    return result;
+  }
+
+  /** Turns the reason for a partial result into an error or a warning. @throws ExecutionError */
+  check(result: Pick<SeriesResult, 'partial'>): void {
+    requireComplete(result);
+    if (result.partial !== undefined) this.warnings.push(result.partial.message);
+  }
+
+  /** The partitions in which the selector can match Sparkplug messages. @throws AdminError */
+  async sparkplugPartitions({ filters, isEmpty }: Selector): Promise<readonly Partition[]> {
+    return isEmpty ? [] : this.#request.withSparkplug(filters, await this.#request.partitionsOf(filters));
   }
 
   /** Counts the result against the limits of the later scans. */
@@ -64,14 +85,14 @@ export class Scans {
   /** The result may be partial. */
   async run(
     filter: SeriesFilter,
-    { range, grid, timeoutMs, usesTimes, isOrdered = false }: Scan,
+    { range, grid, timeoutMs, usesTimes, part, partitions, isOrdered = false }: Scan,
   ): Promise<SeriesResult> {
     const { filters, fields } = filter;
     const request = this.#request;
     const query = {
-      selection: { filters: filter.topics ?? filters, fields, grid, isNumbersOnly: true },
+      selection: { filters: filter.topics ?? filters, fields, grid, isNumbersOnly: true, part },
       range,
-      partitions: await request.partitionsOf(filters),
+      partitions: partitions ?? (await request.partitionsOf(filters)),
       accepts: (topic: string, field: string) => filter.accepts(topic, field),
       isOrdered,
       usesTimes,
@@ -88,7 +109,7 @@ export class Scans {
 }
 
 /** Alerts ignore warnings, so a result that may lack a valid reading is an error. @throws ExecutionError */
-export function requireComplete({ partial }: SeriesResult): void {
+export function requireComplete({ partial }: Pick<SeriesResult, 'partial'>): void {
   if (partial === undefined || isInvalidReading(partial.reason)) return;
   if (partial.reason === 'time')
     throw new ExecutionError(

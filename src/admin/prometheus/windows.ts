@@ -24,6 +24,12 @@ interface Windows extends Steps {
 /** One entry per step, which is undefined if the series has no sample there. */
 export type Values = (number | undefined)[];
 
+export interface StepSeries {
+  readonly topic: string;
+  readonly field: string;
+  values(): Values;
+}
+
 type Total = Pick<
   Bucket,
   'count' | 'min' | 'max' | 'sum' | 'first' | 'firstMs' | 'last' | 'lastMs' | 'resets'

@@ -4,6 +4,7 @@ import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { resourceOwner } from '../../../protocols/access/owners.ts';
 import type { ReadQuota } from '../../../protocols/access/read-quota.ts';
+import { mayMatchSparkplug, SPARKPLUG_LEVEL } from '../../../protocols/mapping/sparkplug-topic.ts';
 import type { MessagingDirectory, Partition, Principal } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
@@ -140,6 +141,26 @@ export class SeriesRequest {
     });
   }
 
+  /** Those of the partitions in which the filters can match Sparkplug messages. Reading these takes a longer range. */
+  async withSparkplug(
+    filters: readonly string[],
+    partitions: readonly Partition[],
+  ): Promise<readonly Partition[]> {
+    const { topics, schemas } = this.#context.target.hub;
+    const candidates = filters.filter(mayMatchSparkplug);
+    if (candidates.length === 0) return [];
+    if (candidates.some((filter) => filter.split('/').includes(SPARKPLUG_LEVEL))) return partitions;
+    const found = await mapConcurrently(
+      [...Map.groupBy(partitions, ({ topic }) => topic)],
+      LOOKUPS_AT_ONCE,
+      async ([name, list]) => {
+        const topic = topics.get(name);
+        return topic !== undefined && (await schemas.holdsSparkplug(topic)) ? list : [];
+      },
+    );
+    return found.flat();
+  }
+
   /** The earliest start of the partitions' histories, or `latestMs`. The scan reports unreadable partitions. */
   async firstTimestamp(partitions: readonly Partition[], latestMs: number): Promise<number> {
     const { clock } = this.#context.target.hub;
@@ -178,6 +199,7 @@ export class SeriesRequest {
       pointsMax: this.pointsMax,
       timeoutMs: TIMEOUT_MS,
       ...query,
+      hasSparkplug: (await this.withSparkplug(query.selection.filters, query.partitions)).length > 0,
       unconfirmed: this.#unconfirmed,
       principal: request.principal,
       mayLackRedirects: this.#mayLackRedirects,

@@ -4,9 +4,11 @@
 //   section  u32 CRC-32C of the rest, u32 stored length, u32 content length, a zstd frame
 //   page     the records of consecutive topics of the directory, each topic's in offset order
 //   record   f64 offset and f64 timestamp, both relative to the topic's previous record; u32 value length;
-//            u16 length of the schema header plus 1, or 0 without one; the header; the value, unless it is too large
+//            u16 length of the schema header plus 1, or 0 without one; on a Sparkplug topic, f64 arrival stamp;
+//            the header; the value, unless it is too large
 import { closeSync, openSync, readSync } from 'node:fs';
 import { basename } from 'node:path';
+import { parseSparkplugTopic } from '../../../protocols/mapping/sparkplug-topic.ts';
 import type { RecordCursor } from '../../../protocols/port/index.ts';
 import { crc32c } from '../../../storage/base/crc32c.ts';
 import { sum } from '../../../storage/base/sum.ts';
@@ -18,6 +20,7 @@ import { EXTRACT_CONTENT_BYTES } from '../scan-job.ts';
 
 const [TIMESTAMP_AT, VALUE_LENGTH_AT, HEADER_LENGTH_AT, RECORD_HEAD_BYTES] = [8, 16, 20, 22];
 const [STORED_LENGTH_AT, CONTENT_LENGTH_AT, SECTION_HEAD_BYTES] = [4, 8, 12];
+const STAMP_BYTES = 8;
 const PAGE_BYTES = 32 * 1024;
 const SECTION_BYTES_MAX = 4 * EXTRACT_CONTENT_BYTES;
 /**
@@ -51,7 +54,10 @@ interface Directory {
 
 /** `bytes` lacks a value above {@link VALUE_BYTES_MAX}. */
 export interface ExtractedRecord
-  extends Pick<RecordCursor, 'offset' | 'timestampMs' | 'bytes' | 'valueStart' | 'valueEnd'> {
+  extends Pick<
+    RecordCursor,
+    'offset' | 'timestampMs' | 'arrivalStamp' | 'bytes' | 'valueStart' | 'valueEnd'
+  > {
   readonly topic: string;
   readonly header: Buffer | undefined;
 }
@@ -93,7 +99,8 @@ export class ExtractWriter {
     const timestampMs = Math.max(-1, Math.min(TIMESTAMP_MS_MAX, cursor.timestampMs));
     const header = valueSchemaHeader(cursor);
     const valueBytes = valueEnd - valueStart;
-    const valueAt = RECORD_HEAD_BYTES + (header?.length ?? 0);
+    const headerAt = headerStartOf(topic);
+    const valueAt = headerAt + (header?.length ?? 0);
     const recordBytes = valueAt + storedLength(valueBytes);
     const records = this.#reserve(topic, recordBytes);
     const bytes = this.#buffer;
@@ -102,7 +109,8 @@ export class ExtractWriter {
     bytes.writeDoubleLE(timestampMs - records.timestampMs, at + TIMESTAMP_AT);
     bytes.writeUInt32LE(valueBytes, at + VALUE_LENGTH_AT);
     bytes.writeUInt16LE(header === undefined ? 0 : header.length + 1, at + HEADER_LENGTH_AT);
-    header?.copy(bytes, at + RECORD_HEAD_BYTES);
+    if (headerAt > RECORD_HEAD_BYTES) bytes.writeDoubleLE(cursor.arrivalStamp, at + RECORD_HEAD_BYTES);
+    header?.copy(bytes, at + headerAt);
     if (recordBytes > valueAt) cursor.bytes.copy(bytes, at + valueAt, valueStart, valueEnd);
     records.length += recordBytes;
     records.count++;
@@ -208,18 +216,20 @@ function readPage(
   let at = 0;
   for (const [index, topic] of topics.entries()) {
     const isSelected = matches(topic);
+    const headerAt = headerStartOf(topic);
     for (let left = counts[index]!, offset = 0, timestampMs = 0; left > 0; left--) {
       const valueBytes = view.getUint32(at + VALUE_LENGTH_AT, true);
       const headerBytes = view.getUint16(at + HEADER_LENGTH_AT, true) - 1;
-      const valueStart = at + RECORD_HEAD_BYTES + Math.max(0, headerBytes);
+      const valueStart = at + headerAt + Math.max(0, headerBytes);
       if (isSelected) {
         offset += view.getFloat64(at, true);
         timestampMs += view.getFloat64(at + TIMESTAMP_AT, true);
-        const header = headerBytes < 0 ? undefined : bytes.subarray(at + RECORD_HEAD_BYTES, valueStart);
+        const header = headerBytes < 0 ? undefined : bytes.subarray(at + headerAt, valueStart);
         records.push({
           topic,
           offset,
           timestampMs,
+          arrivalStamp: headerAt > RECORD_HEAD_BYTES ? view.getFloat64(at + RECORD_HEAD_BYTES, true) : 0,
           bytes,
           valueStart,
           valueEnd: valueStart + valueBytes,
@@ -229,6 +239,10 @@ function readPage(
       at = valueStart + storedLength(valueBytes);
     }
   }
+}
+
+function headerStartOf(topic: string): number {
+  return RECORD_HEAD_BYTES + (parseSparkplugTopic(topic) === undefined ? 0 : STAMP_BYTES);
 }
 
 function storedLength(valueBytes: number): number {

@@ -6,7 +6,7 @@ import type { Offsets } from '../block.ts';
 /** In the data directory. */
 export const EXTRACT_DIRECTORY = 'series-cache';
 /** The version of the layout in format.ts. It is part of every segment key. */
-export const FORMAT_VERSION = 1;
+export const FORMAT_VERSION = 2;
 
 const NAME = /^([^.]+)\.(\d+)\.(\d+)\.(\d+)\.([\da-f]+)\.cache$/;
 

@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { registryAt } from '../../helpers/schema-registry.ts';
+import { INT32, sparkplug } from '../../helpers/sparkplug.ts';
 import { basic, PASSWORD } from '../admin/secured-fixture.ts';
 import { appendReadings, hubToml, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
 
@@ -57,6 +58,35 @@ it('does not share decoded values with a user who may not read their schema', as
     expect(await seenBy('admin', avro)).toEqual([['plant/ann/avro'], 0]);
     expect(await seenBy('ann', avro)).toEqual([[], 1]);
   }
+});
+
+it('shows the values of a Sparkplug birth only to its readers, and ends held values for everyone', async () => {
+  const topicOf = (type) => `line/spBv1.0/g/${type}/n`;
+  const message = (type, second, name) => ({
+    topic: topicOf(type),
+    timeMs: T0 + second * 1000,
+    value: sparkplug({ name, type: INT32, value: 1 }),
+  });
+  const [partition] = await hub.createTopic('line');
+  await appendReadings(partition, [
+    message('NBIRTH', 0, 'B'),
+    message('NDATA', 1, 'D'),
+    message('NDEATH', 3, 'bdSeq'),
+  ]);
+  await hub.reload(toml(mayRead('ann', `mqtt = "${topicOf('NDATA')}"`)));
+  const fieldsAt = async (name, second) => {
+    const parameters = new URLSearchParams({
+      query: `mqtt_value{topic="${topicOf('NDATA')}"}`,
+      time: T0 / 1000 + second,
+    });
+    const { body } = await hub.call(`/prometheus/api/v1/query?${parameters}`, { headers: basic(name) });
+    return body.data.result.map(({ metric }) => metric.field);
+  };
+  expect(await fieldsAt('admin', 2)).toEqual(['values.B', 'values.D']);
+  expect([await fieldsAt('ann', 2), await fieldsAt('ann', 3)]).toEqual([['values.D'], []]);
+  const { body } = await hub.series({ ...query, filter: topicOf('NDATA'), field: '*' }, basic('ann'));
+  expect(body.series.map(({ field }) => field)).toEqual(['values.D']);
+  await hub.reload(toml());
 });
 
 it('searches an unrelated Kafka topic only for a user who may describe it', async () => {

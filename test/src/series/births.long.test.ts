@@ -9,6 +9,7 @@ import { LogStore } from '../../../storage/log-store.ts';
 import { SkippingClock } from '../../helpers/clocks.ts';
 import { startCluster } from '../../helpers/cluster.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
+import { mqttJsOn } from '../../helpers/mqtt-clients.ts';
 import { INT32, sparkplug } from '../../helpers/sparkplug.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { succeed } from '../backup/points/fixture.ts';
@@ -26,9 +27,9 @@ const data = (hour) => ({
   value: sparkplug({ alias: 1, value: -18 }),
 });
 
-async function readings(url) {
+async function readings(url, prefix = '') {
   const { series, partialReason } = await (
-    await fetch(`${url}/api/v1/series?filter=${TOPIC}/g/NDATA/n&field=*&from=${T0}&step=1h`)
+    await fetch(`${url}/api/v1/series?filter=${prefix}${TOPIC}/g/NDATA/n&field=*&from=${T0}&step=1h`)
   ).json();
   return (
     partialReason ?? series.map(({ field, points }) => `${field}=${points.map(({ last }) => last)}`).join(' ')
@@ -51,6 +52,7 @@ async function open(config = {}) {
     hub: () => running.hub,
     problems: async () => (await running.call('/api/v1/problems')).text,
     url: () => running.url,
+    mqttPort: () => running.port('mqtt'),
     topics: () => running.hub.topics,
     log: (partition = 0) => running.hub.topics.partition(TOPIC, partition),
     query: () => readings(running.url),
@@ -93,6 +95,30 @@ it('names metrics after retention, added partitions, a restart and a restore', a
   expect(await query()).toBe('values.Temp=-18');
 });
 
+it('guards the births below a prefix from the first publish on, also after a restart', async () => {
+  const { hub, url, mqttPort, topics, restart } = await open();
+  const prefixed = ({ topic, ...rest }) => ({ ...rest, topic: `site/7/${topic}` });
+  const device = await mqttJsOn(mqttPort(), 5);
+  await device.publishAsync(prefixed(birth(0)).topic, birth(0).value, { qos: 1 });
+  await device.endAsync();
+  await eventually(() => expect(topics().partition('__mqtt_births', 0)?.highWatermark).toBe(1));
+  await restart();
+  for (const log of hub().topics.get('site').partitions) await log.deleteRecords(log.highWatermark);
+  await appendReadings(topics().partition('site', 0), [{ ...prefixed(data(0)), timeMs: Date.now() }]);
+  expect(await readings(url(), 'site/7/')).toBe('values.Temp=-18');
+});
+
+it('scans again where 0.11.0 has skipped the births below a prefix', async () => {
+  const { hub, url, log, restart } = await open();
+  const records = [birth(0), data(1)].map((record) => ({ ...record, topic: `${TOPIC}/x/${record.topic}` }));
+  await appendReadings(log(), records);
+  const progress = { offset: 2, leaderEpoch: log().leaderEpoch };
+  const table = new BirthTable(hub(), { onBirth() {}, onProgress() {} });
+  await table.write([[['progress', log().topicId, 0], progress]]);
+  await restart();
+  expect(await readings(url(), `${TOPIC}/x/`)).toBe('values.Temp=0,-18');
+});
+
 it('finds a birth behind 70 MiB of other messages', async () => {
   const { log, query } = await open();
   const filler = { topic: 'other', timeMs: T0, value: Buffer.alloc(1_000_000) };
@@ -106,7 +132,7 @@ it('stores a repeated birth once, and for as long as its data', async () => {
   const { log, topics, query, storedOffsets } = await open();
   await appendReadings(log(), [birth(0), birth(1), data(2), birth(3, 'Level'), data(4)]);
   await log().deleteRecords(2);
-  expect([await query(), await storedOffsets()]).toEqual(['values.Level=-18 values.Temp=-18', [0, 3]]);
+  expect([await query(), await storedOffsets()]).toEqual(['values.Level=3,-18 values.Temp=-18', [0, 3]]);
   for (const offset of [4, 5]) await log().deleteRecords(offset);
   await appendReadings(log(), [data(5)]);
   expect([await query(), await storedOffsets()]).toEqual(['values.Level=-18', [3]]);
@@ -207,11 +233,11 @@ it('keeps a birth that compaction removes, and the history within the compaction
   await restart();
   await appendReadings(log(), [birth(4, 'Level')]);
   await maintain();
-  expect(await query()).toBe('values.Temp=-18,-18');
+  expect(await query()).toBe('values.Level=3,4 values.Temp=0,-18,-18');
   await topics().alterConfig(TOPIC, [{ name: 'min.compaction.lag.ms', operation: 'set', value: '0' }]);
   await maintain();
   await restart();
-  expect(await query()).toBe('values.Temp=-18');
+  expect(await query()).toBe('values.Level=3,4 values.Temp=-18');
 });
 
 it('forgets a stored birth that a truncation has removed', async () => {
@@ -220,7 +246,7 @@ it('forgets a stored birth that a truncation has removed', async () => {
   await log().deleteRecords(1);
   await restart(() => succeed(`log truncate data ${TOPIC}:0 --at 2`, path));
   await appendReadings(log(), [data(4), birth(5, 'New'), data(6)]);
-  expect(await query()).toBe('values.New=-18 values.Temp=-18,-18');
+  expect(await query()).toBe('values.New=5,-18 values.Temp=-18,-18');
 });
 
 it('names metrics on every node of a cluster, whichever node removed the birth', async () => {

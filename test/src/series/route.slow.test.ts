@@ -144,7 +144,7 @@ describe('values', () => {
     ]);
     for (const field of ['values.Tank/Level', '*'])
       expect(lasts(await byMinute({ filter: 'spBv1.0/g/NDATA/+', field }))).toEqual({
-        'values.Tank/Level': [-5],
+        'values.Tank/Level': [0, -5],
       });
   });
 });

@@ -10,6 +10,7 @@ import { mappingOf } from '../../../mapping/hub-mapping.ts';
 import type { MappedTopic, Mappings } from '../../../mapping/mappings.ts';
 import { OVERFLOW_TOPIC } from '../../../mapping/overflow-topic.ts';
 import type { CompiledRule } from '../../../mapping/rule.ts';
+import { parseSparkplugTopic } from '../../../mapping/sparkplug-topic.ts';
 import { isTopicName, levelCount, QUEUE_PREFIX } from '../../../mapping/topic-filter.ts';
 import { isMqttUtf8 } from '../../../mapping/utf8.ts';
 import { WITHHELD_PREFIX } from '../../../mapping/withheld-topic.ts';
@@ -165,6 +166,8 @@ export class Route {
       if (topic?.name === this.kafkaTopic) this.kafkaTopic = topic.name;
       this.rules = topic && topicRules(this.#hub.settings, topic, 'client');
       this.validatedTopic = this.rules?.isValidated ? topic : undefined;
+      if (topic !== undefined && parseSparkplugTopic(this.mqttTopic) !== undefined)
+        this.#hub.schemas.noteSparkplug(topic.name);
       this.recordKey = topic?.name === OVERFLOW_TOPIC ? this.key : this.#mappedKey;
       this.#partition = topic?.partitions[this.#hub.partitionFor(this.recordKey, topic.partitions.length)];
     }

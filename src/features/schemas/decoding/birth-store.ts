@@ -1,4 +1,5 @@
-// A node's Sparkplug births. A topic is indexed when it is first decoded or loses records, and its leader then keeps up.
+// A node's Sparkplug births. A topic that holds Sparkplug is indexed when it is first decoded or loses records, and its
+// leader then keeps up.
 import type { Hub, Partition, RegistryProblem, Timer, TopicView } from '../../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
 import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
@@ -70,6 +71,22 @@ export class BirthStore {
       throw error;
     });
     return this.#loading;
+  }
+
+  /** Whether the topic is known to hold Sparkplug messages. Call {@link load} first. */
+  has(topicId: string): boolean {
+    return this.#topics.has(topicId);
+  }
+
+  /** Guards the topic's births from now on. After a failure, only this node does so, until it stores a birth. */
+  async register({ topicId, name }: TopicView): Promise<void> {
+    const births = this.#open(topicId);
+    try {
+      await this.load();
+      if (this.#topics.get(topicId) === births) await births.register();
+    } catch (error) {
+      this.#report(name, error);
+    }
   }
 
   /** Indexes all committed births of the topic. Rejects if a read fails. */

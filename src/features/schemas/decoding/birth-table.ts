@@ -18,6 +18,8 @@ export interface StoredBirth {
 export interface Progress {
   readonly offset: number;
   readonly leaderEpoch: number;
+  /** Absent if the scan left out the births below a prefix, as 0.11.0 does. */
+  readonly hasPrefixes?: true;
 }
 
 export type BirthKey = readonly [

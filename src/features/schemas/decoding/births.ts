@@ -1,5 +1,6 @@
 // Looks up the metric definitions of Sparkplug messages for one decoder, in the birth messages of the same Kafka topic.
 
+import { type SparkplugTopic, siblingTopic } from '../../../../protocols/mapping/sparkplug-topic.ts';
 import type { DecoderOptions, Hub, TopicView } from '../../../../protocols/port/index.ts';
 import { Semaphore } from '../../../../storage/base/semaphore.ts';
 import { withDeadline } from '../../../../storage/base/timeout.ts';
@@ -20,6 +21,7 @@ const BIRTH_BYTES = 512;
 
 export interface SparkplugMessage extends LogPosition {
   readonly mqttTopic: string;
+  readonly sparkplug: SparkplugTopic;
   readonly key: Buffer | undefined;
 }
 
@@ -60,18 +62,16 @@ export class Births {
   }
 
   async #lookUp(message: SparkplugMessage): Promise<Birth | undefined> {
-    const levels = message.mqttTopic.split('/');
-    const type = levels[2]!;
-    if (type.endsWith('BIRTH')) return undefined;
-    const birthType = `${type[0]}BIRTH`;
-    const birthTopic = levels.with(2, birthType).join('/');
+    const { owner, kind } = message.sparkplug;
+    if (kind === 'BIRTH') return undefined;
+    const birthTopic = siblingTopic(message.sparkplug, 'BIRTH');
     const { hub, onHeld } = this.#options;
     const topic = hub.topics.get(this.#options.topic);
     if (topic === undefined || hub.clock.monotonic() < this.#retryAtMs) return undefined;
     const { partitions } = topic;
     const key = message.key?.toString();
     // A key that contains the message type, such as the default one, can put a new birth in another partition.
-    const birthKey = key === message.mqttTopic ? birthTopic : key?.replace(type, birthType);
+    const birthKey = key === message.mqttTopic ? birthTopic : key?.replace(owner + kind, `${owner}BIRTH`);
     const number =
       birthKey === undefined || birthKey === key
         ? message.partition

@@ -1,11 +1,11 @@
 // Describes a cursor's record to a decoder.
 
+import { sparkplugMessage } from '../../../../protocols/mapping/sparkplug-topic.ts';
 import type { EncodedHeader, EncodedRecord, RecordCursor } from '../../../../protocols/port/index.ts';
 import { DECODED_HEADERS_MAX } from '../../../../protocols/records/decoded-headers.ts';
 import { isSchemaHeader } from '../../../../protocols/records/schema-attribute.ts';
 import { KEY_SCHEMA_HEADER, readSchemaId, VALUE_SCHEMA_HEADER } from '../formats/wire.ts';
 
-const SPARKPLUG_PREFIX = 'spBv1.0/';
 const MAGIC_BYTE_MAX = 1;
 /** Enough for a GUID and the longest path of message indexes. */
 export const SCHEMA_HEADER_BYTES_MAX = 512;
@@ -87,7 +87,7 @@ export function looksEncoded(
   { bytes, valueStart, valueEnd }: Pick<RecordCursor, 'bytes' | 'valueStart' | 'valueEnd'>,
   mqttTopic: string,
 ): boolean {
-  if (mqttTopic.startsWith(SPARKPLUG_PREFIX)) return true;
+  if (sparkplugMessage(mqttTopic, bytes, valueStart, valueEnd) !== undefined) return true;
   return (
     bytes[valueStart]! <= MAGIC_BYTE_MAX && readSchemaId(bytes.subarray(valueStart, valueEnd)) !== undefined
   );

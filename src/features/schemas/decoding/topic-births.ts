@@ -1,6 +1,7 @@
 // Reads the partitions of one Kafka topic forwards, indexes their Sparkplug births, and copies those to the state table.
 import { createHash } from 'node:crypto';
 import { routingOf } from '../../../../protocols/mapping/routing-headers.ts';
+import { sparkplugMessage } from '../../../../protocols/mapping/sparkplug-topic.ts';
 import type {
   Hub,
   Partition,
@@ -25,10 +26,9 @@ import type {
 } from './birth-table.ts';
 
 const BIRTH_LEVEL = Buffer.from('BIRTH');
-const BIRTH_MESSAGE = /^spBv1\.0\/[^/]+\/[ND]BIRTH\//;
 const WRITE_BYTES = 256 * 1024;
 const LOOKUPS_AT_ONCE = 8;
-const START: Progress = { offset: 0, leaderEpoch: -1 };
+const START: Progress = { offset: 0, leaderEpoch: -1, hasPrefixes: true };
 
 export interface BirthServices {
   readonly hub: Hub;
@@ -111,8 +111,10 @@ export class TopicBirths implements BirthListener {
     }
     const isRewound = progress.offset < this.savedOffset(partition);
     this.#saved.set(partition, progress);
-    if (isRewound || progress.offset > (this.#scanned.get(partition)?.offset ?? 0))
-      this.#scanned.set(partition, progress);
+    const scanned = this.#scanned.get(partition);
+    const isBetter =
+      progress.offset > (scanned?.offset ?? 0) && (progress.hasPrefixes || !scanned?.hasPrefixes);
+    if (isRewound || isBetter) this.#scanned.set(partition, progress);
   }
 
   /** Indexes the committed births below `endOffset`. Rejects if a read fails. */
@@ -126,6 +128,7 @@ export class TopicBirths implements BirthListener {
       if (position() < (this.#abandoned.get(partition) ?? 0))
         for (const birth of this.index.all()) if (birth.partition === partition) this.#drop(birth);
       this.#abandoned.delete(partition);
+      if (!(this.#scanned.get(partition) ?? START).hasPrefixes) this.#scanned.set(partition, START);
       if (position() < log.logStartOffset) {
         const offset = log.logStartOffset;
         // The node that removed these records has stored their births.
@@ -135,7 +138,7 @@ export class TopicBirths implements BirthListener {
       for await (const range of readRanges(log, position(), Math.min(endOffset, log.lastStableOffset))) {
         if (this.#services.isClosed()) throw new Error('the node is shutting down');
         const leaderEpoch = await this.#indexRange(log, range);
-        this.#scanned.set(partition, { offset: range.nextOffset, leaderEpoch });
+        this.#scanned.set(partition, { ...START, offset: range.nextOffset, leaderEpoch });
       }
     });
   }
@@ -167,6 +170,13 @@ export class TopicBirths implements BirthListener {
       await this.#write(dropped.map((birth) => [this.#keyOf(birth), null]));
       for (const birth of dropped) this.#dropped.delete(birth);
       await this.#write(this.#unsaved(partition, progress));
+    });
+  }
+
+  /** Makes the topic known to every node, also after a restart. Rejects if that fails. */
+  register(): Promise<void> {
+    return this.#saves.run(async () => {
+      if (this.#saved.size === 0) await this.#write([[['progress', this.#topicId, 0], START]]);
     });
   }
 
@@ -209,8 +219,8 @@ export class TopicBirths implements BirthListener {
     for (cursor.reset(range); cursor.nextBatch();)
       while (mayHaveBirth && cursor.nextRecord()) {
         const mqttTopic = sparkplugTopicOf(hub, log, cursor);
-        if (!BIRTH_MESSAGE.test(mqttTopic) || cursor.valueEnd <= cursor.valueStart) continue;
-        const { offset, timestampMs } = cursor;
+        const { bytes, valueStart, valueEnd, offset, timestampMs } = cursor;
+        if (sparkplugMessage(mqttTopic, bytes, valueStart, valueEnd)?.kind !== 'BIRTH') continue;
         const definitions = await reduce(payloadOf(cursor));
         const birth = {
           mqttTopic,
@@ -257,7 +267,8 @@ export class TopicBirths implements BirthListener {
 
   /** A log that has lost its tail reuses offsets in a later epoch. Only its leader can tell that from lag. */
   #rewindIfTruncated(log: Partition): void {
-    const { offset, leaderEpoch } = this.#scanned.get(log.partition) ?? START;
+    const scanned = this.#scanned.get(log.partition) ?? START;
+    const { offset, leaderEpoch } = scanned;
     const end = log.isLeader && leaderEpoch >= 0 ? log.endOfEpoch(leaderEpoch) : undefined;
     if (end === undefined || end.endOffset >= offset) return;
     for (const birth of this.index.all()) {
@@ -265,7 +276,7 @@ export class TopicBirths implements BirthListener {
       if (birth.offset >= end.endOffset) this.#drop(birth);
       else if (birth.sourceOffset >= end.endOffset) birth.sourceOffset = birth.offset;
     }
-    this.#scanned.set(log.partition, { offset: end.endOffset, leaderEpoch: end.leaderEpoch });
+    this.#scanned.set(log.partition, { ...scanned, offset: end.endOffset, leaderEpoch: end.leaderEpoch });
   }
 
   async *#unsaved(partition: number, progress: Progress): AsyncGenerator<BirthChange> {
@@ -276,7 +287,8 @@ export class TopicBirths implements BirthListener {
       const digest = definitions === '' ? '' : birth.digest;
       yield [this.#keyOf(birth), { timestampMs: birth.timestampMs, digest, definitions }];
     }
-    if (progress.offset !== this.savedOffset(partition))
+    const saved = this.#saved.get(partition) ?? START;
+    if (progress.offset !== saved.offset || progress.hasPrefixes !== saved.hasPrefixes)
       yield [['progress', this.#topicId, partition], progress];
   }
 

@@ -1,6 +1,7 @@
 // Implements the port's `ValueDecoder`: recognizes a format, finds its schema or birth message, and decodes small values
 // on the main thread and large ones in the schema worker.
 
+import { sparkplugMessage } from '../../../../protocols/mapping/sparkplug-topic.ts';
 import type {
   DecodedField,
   DecoderOptions,
@@ -33,8 +34,6 @@ const PAYLOAD_BYTES_MAX = 1024 * 1024;
 const LOOKUP_MS_MAX = 5;
 const FORMATS = { AVRO: 'avro', JSON: 'json-schema', PROTOBUF: 'protobuf' } as const;
 const HEADER_NAMES = { key: KEY_SCHEMA_HEADER, value: VALUE_SCHEMA_HEADER };
-/** STATE messages are JSON, and do not match. */
-const SPARKPLUG_TOPIC = /^spBv1\.0\/[^/]+\/[ND](?:BIRTH|DEATH|DATA|CMD)\/[^/]+(?:\/[^/]+)?$/;
 const NO_BIRTH_WARNING =
   'no birth message was found for some metrics, so they lack a name or type, and their integers are unsigned';
 
@@ -60,6 +59,7 @@ interface Framed {
 export class TopicDecoder implements ValueDecoder {
   spentMs = 0;
   readonly #services: DecodingServices;
+  readonly #topic: string;
   readonly #caller: JobCaller;
   readonly #schemas: SchemaLookup;
   readonly #births: Births;
@@ -67,6 +67,7 @@ export class TopicDecoder implements ValueDecoder {
   constructor(services: DecodingServices, options: DecoderOptions) {
     const { hub, store, worker } = services;
     this.#services = services;
+    this.#topic = options.topic;
     this.#caller = {
       owner: options.owner,
       onSpent: (elapsedMs) => {
@@ -103,16 +104,24 @@ export class TopicDecoder implements ValueDecoder {
     if (bytes === null) return undefined;
     const header = schemaHeader(record, HEADER_NAMES[part]);
     const { mqttTopic = '' } = record;
-    const isSparkplug =
-      part === 'value' && header === undefined && bytes.length > 0 && SPARKPLUG_TOPIC.test(mqttTopic);
-    const framing = isSparkplug ? undefined : readSchemaId(header ?? bytes);
+    const sparkplug =
+      part === 'value' && header === undefined ? sparkplugMessage(mqttTopic, bytes) : undefined;
+    const framing = sparkplug ? undefined : readSchemaId(header ?? bytes);
     // IDs start at 1, which rules out small big-endian integers, a common kind of key.
     const hasPrefix = framing !== undefined && (framing.id ?? 1) > 0;
-    if (header === undefined && !isSparkplug && !hasPrefix) return undefined;
+    if (header === undefined && sparkplug === undefined && !hasPrefix) return undefined;
     if (bytes.length > PAYLOAD_BYTES_MAX) return invalid(`the ${part} exceeds 1 MiB`);
-    if (isSparkplug) {
+    if (sparkplug !== undefined) {
+      this.#services.hub.schemas.noteSparkplug(this.#topic);
       const { offset, timestampMs, key } = record;
-      const message = { partition, offset, timestampMs, mqttTopic, key: key ? Buffer.from(key) : undefined };
+      const message = {
+        partition,
+        offset,
+        timestampMs,
+        mqttTopic,
+        sparkplug,
+        key: key ? Buffer.from(key) : undefined,
+      };
       return this.#decodeSparkplug({ payload: Buffer.from(bytes), paths }, message);
     }
     if (framing === undefined) return invalid('the schema ID header is malformed');

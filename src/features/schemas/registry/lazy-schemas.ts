@@ -1,9 +1,11 @@
 // `Hub.schemas`. It imports and opens the registry on first use.
 
+import { SPARKPLUG_LEVEL } from '../../../../protocols/mapping/sparkplug-topic.ts';
 import type {
   DecoderOptions,
   Hub,
   MetricSink,
+  Partition,
   Principal,
   RegisteredSchema,
   RegistryProblem,
@@ -14,10 +16,12 @@ import type {
   Service,
   StateRecord,
   SubjectVersion,
+  TopicView,
   ValueDecoder,
 } from '../../../../protocols/port/index.ts';
 import type { BirthStore } from '../decoding/birth-store.ts';
 import { BIRTH_APPEND_METHOD, BIRTH_TOPIC } from '../decoding/birth-table.ts';
+import { endsWithSparkplug } from '../decoding/sparkplug-probe.ts';
 import type { Registry } from './registry.ts';
 import type { AppendRequest } from './store.ts';
 
@@ -29,6 +33,9 @@ export class LazySchemas implements Schemas, Service {
   #stopHandlingBirths: (() => void) | undefined;
   #opening: Promise<Registry> | undefined;
   #registry: Registry | undefined;
+  /** The first partition of each topic that has been noted, and each partition that has been probed. */
+  readonly #noted = new WeakSet<Partition>();
+  readonly #probed = new WeakSet<Partition>();
   #revision = 0;
   #isClosed = false;
 
@@ -102,6 +109,33 @@ export class LazySchemas implements Schemas, Service {
 
   async openDecoder(options: DecoderOptions): Promise<ValueDecoder> {
     return (await this.#open()).openDecoder(options);
+  }
+
+  noteSparkplug(name: string): void {
+    const topic = this.#hub.topics.get(name);
+    if (topic?.internal !== false || this.#noted.has(topic.partitions[0]!) || this.#isClosed) return;
+    this.#noted.add(topic.partitions[0]!);
+    void this.#births().then((births) => births.register(topic));
+  }
+
+  async holdsSparkplug({ name, topicId, partitions }: TopicView): Promise<boolean> {
+    if (name.includes(SPARKPLUG_LEVEL) || this.#noted.has(partitions[0]!)) return true;
+    if (this.#hub.topics.get(BIRTH_TOPIC) !== undefined) {
+      const births = await this.#births();
+      // The probe below stands in for an unreadable table.
+      await births.load().catch(() => {});
+      if (births.has(topicId)) return true;
+    }
+    for (const log of partitions) {
+      if (this.#probed.has(log) || !log.hasKnownEnd || log.lastStableOffset === log.logStartOffset) continue;
+      // The caller's own scan reports an unreadable partition.
+      const isFound = await endsWithSparkplug(log).catch(() => undefined);
+      if (isFound === false) this.#probed.add(log);
+      if (!isFound) continue;
+      this.noteSparkplug(name);
+      return true;
+    }
+    return false;
   }
 
   mayRead(principal: Principal, id: number): boolean {

@@ -1,6 +1,7 @@
 // Converts a Sparkplug B payload to plain values. Data messages may omit a metric's name and data type, which then come
 // from the birth message.
 import { readInflated } from './compression.ts';
+import { hasBadQuality } from './quality.ts';
 import {
   shortestFloat,
   type WireMetric,
@@ -102,8 +103,8 @@ export function hasUndefinedMetric(metrics: readonly WireMetric[] = [], definiti
 }
 
 /**
- * `values` maps each metric's name to its newest value, for filters. `metrics` is the full list, in which a name can
- * repeat.
+ * `values` maps each metric's name to its newest value, for filters, or to null if that has a bad quality. `metrics` is
+ * the full list, in which a name can repeat.
  * @throws RangeError if an array is malformed or too long
  */
 export function convertPayload(payload: WirePayload, definitions: Definitions | undefined): object {
@@ -122,7 +123,8 @@ class Converter {
       const definition = definitionOf(metric, definitions);
       const name = metric.name || definition?.name;
       const type = metric.type || definition?.type;
-      const { alias, timestamp, isHistorical, isTransient, metadata, template, properties } = metric;
+      const { alias, timestamp, isHistorical, isTransient, metadata, template } = metric;
+      const properties = metric.properties && this.#properties(metric.properties);
       const members =
         template && !metric.isNull ? this.metrics(template.metrics, definition?.members) : undefined;
       const value = members
@@ -139,7 +141,7 @@ class Converter {
       const key = name ?? `#${alias ?? ''}`;
       if (supersedes(metric, newest.get(key))) {
         newest.set(key, metric);
-        values[key] = members?.values ?? value;
+        values[key] = hasBadQuality(properties) ? null : (members?.values ?? value);
       }
       return {
         name,
@@ -150,7 +152,7 @@ class Converter {
         isHistorical: isHistorical || undefined,
         isTransient: isTransient || undefined,
         metadata,
-        properties: properties && this.#properties(properties),
+        properties,
       };
     });
     return { values, metrics };
@@ -178,7 +180,7 @@ class Converter {
     };
   }
 
-  #properties({ keys = [], values = [] }: WirePropertySet): object {
+  #properties({ keys = [], values = [] }: WirePropertySet): Record<string, unknown> {
     return Object.fromEntries(
       keys.map((key, index) => {
         const value = values[index];
