@@ -13,6 +13,7 @@ export type {
   BatchOptions,
   BatchPosition,
   RecordRange,
+  RetentionLimits,
   SegmentView,
   StatePartitionState,
   TimestampedOffset,
@@ -68,7 +69,6 @@ export type { PartitionLog } from './partition/partition-log.ts';
 export { sequenceAfter } from './producers/producer-state.ts';
 export { readLastRecord } from './recovery/last-record.ts';
 export type { ScrubStatus } from './repair/scrubber.ts';
-export { excessSegmentCount } from './segments/retention.ts';
 export {
   assertMetaKey,
   counterKeyOf,

@@ -21,6 +21,8 @@ export const FEATURE_LEVELS = {
   'sink-dead-letters': 11,
   /** An older node refuses a sink's view with `filtered`, `waiting` or the kind `parquet`. */
   'sink-files': 11,
+  /** An older node would release or send back more records than a request names. */
+  'named-records': 11,
 } as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;

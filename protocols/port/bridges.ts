@@ -2,7 +2,7 @@
 
 import type { LossCounts } from './losses.ts';
 import type { QueueSize } from './mqtt-inspector.ts';
-import type { Partition } from './partition.ts';
+import type { Partition, Span, SpanCount } from './partition.ts';
 
 /** `out` is from the hub to the remote broker. */
 export type BridgeDirection = 'in' | 'out';
@@ -108,6 +108,8 @@ export interface MqttBridgeAdmin {
    * Undefined if the bridge or its session is unavailable on this node.
    */
   backlog(name: string): Promise<readonly BridgePosition[] | undefined>;
+  /** The messages that the bridge would send from each span. Rejects like {@link positions}. */
+  count(name: string, spans: readonly Span[]): Promise<readonly SpanCount[]>;
   /** Stores the positions, and reconnects. Rejects like {@link positions}. */
   reset(name: string, positions: readonly BridgePosition[]): Promise<void>;
   /** Empties the queue of a local session. False if it is not that of a configured bridge. Rejects like {@link positions}. */

@@ -156,7 +156,14 @@ export interface Hub extends Security {
    * Makes releases without the feature refuse this data directory, at the latest from the next clean stop. Call it for
    * loaded state too, because a restore or a crash can leave the state without the mark.
    */
-  markFormat?(feature: 'customer-names' | 'deferred-queues' | 'sink-dead-letters' | 'aedes-expiries'): void;
+  markFormat?(
+    feature:
+      | 'customer-names'
+      | 'deferred-queues'
+      | 'sink-dead-letters'
+      | 'aedes-expiries'
+      | 'picked-dead-letters',
+  ): void;
 
   cursor(): RecordCursor;
 

@@ -5,6 +5,7 @@ import type {
   BatchPosition as BaseBatchPosition,
   EpochEnd,
   RecordRange,
+  RetentionLimits,
   SegmentView,
   SpanProgress,
   SpanRead,
@@ -254,6 +255,8 @@ export interface Partition {
 
   /** Segments, oldest first. Reads only the index, and rejects if that fails. */
   segments(): Promise<readonly SegmentView[]>;
+  /** The log start offset that retention would set now under these limits. Rejects if the log cannot be read. */
+  previewStart(limits: RetentionLimits): Promise<number>;
   /** Locates the batch that contains the offset or, in a compaction gap, the next batch below the high watermark. */
   positionOf(offset: number): Promise<BatchPosition | ReadRejected>;
 
@@ -277,4 +280,17 @@ export interface ProducerView {
 
 export interface TailerHandle {
   close(): void;
+}
+
+/** The offsets of a partition from `offset` up to, but without, `endOffset`. */
+export interface Span {
+  readonly partition: Partition;
+  readonly offset: number;
+  readonly endOffset: number;
+}
+
+export interface SpanCount {
+  readonly records: number;
+  /** Whether `records` is only an upper bound. */
+  readonly isEstimate: boolean;
 }

@@ -228,11 +228,14 @@ export interface DeadLetterRange {
   readonly endOffsets: number[];
 }
 
-export interface QueueDismissal {
-  /** Given-up records. */
+export interface QueueSelection {
+  /** Given-up records. A redrive without `deadLetters` also finds those that have a dead letter. */
   readonly records: readonly RecordPosition[];
-  readonly lost: number;
   readonly deadLetters?: DeadLetterRange | undefined;
+}
+
+export interface QueueDismissal extends QueueSelection {
+  readonly lost: number;
 }
 
 export interface GivenUpQuery {
@@ -297,7 +300,7 @@ export interface QueueOperations {
   forget: [{ readonly topicIds: readonly string[] }, { readonly topicIds: readonly string[] }];
   delete: [{ readonly keepsSettings: boolean }, Done];
   /** Makes given-up records and those of dead letters pending again, in this queue only, and each of them once. */
-  redrive: [{ readonly countMax: number }, Redriven];
+  redrive: [{ readonly countMax: number; readonly only?: QueueSelection }, Redriven];
   /** Forgets the given-up and lost records, or only what is named. */
   dismiss: [{ readonly only?: QueueDismissal }, { readonly count: number }];
 }

@@ -1,5 +1,5 @@
 // Sinks, which copy committed records to other systems. src/config/sinks.ts describes each setting.
-import type { Partition } from './partition.ts';
+import type { Partition, Span, SpanCount } from './partition.ts';
 import type { RecordPosition } from './queues.ts';
 
 export interface SinkOptions {
@@ -144,7 +144,16 @@ export interface SinkPosition {
 
 /** Rejected records, from `offset` on, that wait for the target to accept another record. */
 export interface SinkHold extends SinkPosition {
+  readonly endOffset: number;
   readonly records: number;
+}
+
+/** The outcome of named records that were queued again. */
+export interface SinkRedrive {
+  readonly count: number;
+  readonly rejected: number;
+  /** The records that had not been tried when the wait ended. */
+  readonly waiting: number;
 }
 
 /** Counts that are stored until they are dismissed. */
@@ -193,12 +202,16 @@ export interface SinkAdmin {
   test(name: string, mayRead?: (topic: string) => boolean): Promise<SinkTestResult | undefined>;
   /** Empty unless this node runs the sink. */
   holds(name: string): readonly SinkHold[];
-  /** Treats the held records of these partitions as being at fault, unless the target accepts them at the next attempt. */
-  release(name: string, partitions: readonly Partition[]): void;
+  /** Treats the held records below these offsets as being at fault, unless the target accepts them at the next attempt. */
+  release(name: string, ends: readonly SinkPosition[]): void;
+  /** The records that the sink would send from each span. */
+  count(name: string, spans: readonly Span[]): Promise<readonly SpanCount[]>;
   /** The rejected records that were given up or dead-lettered, in ascending order. */
   givenUp(name: string, partition: Partition): readonly SinkGivenUpRecord[];
   /** Durably queues given-up records to be sent again. Returns their number, or the reason if it failed. */
   redrive(name: string, partitions: readonly Partition[], countMax: number): Promise<number | string>;
+  /** Like {@link redrive} for these records only. It waits a few seconds for their outcome. */
+  redriveRecords(name: string, records: readonly SinkPosition[]): Promise<SinkRedrive | string>;
   /** Durably forgets undelivered records, by default all. Returns like {@link redrive}. */
   dismiss(name: string, partitions: readonly Partition[], only?: SinkDismissal): Promise<number | string>;
   /** Durably pauses or resumes the sink. After a pause, no write is in progress. Returns the reason if it failed. */

@@ -7,7 +7,7 @@ export type PartitionOffsets = Pick<
 >;
 
 export type LeaderQuery =
-  'offsetForTime' | 'offsetOfMaxTimestamp' | 'segments' | 'positionOf' | 'deleteRecords';
+  'offsetForTime' | 'offsetOfMaxTimestamp' | 'segments' | 'previewStart' | 'positionOf' | 'deleteRecords';
 
 /** Tells a follower whether its own logs suffice to order the leader's records; see src/cluster/forwarding/ordering. */
 export interface OrderHints {

@@ -32,6 +32,7 @@ import type {
 } from '../../protocols/port/index.ts';
 import { DELAY_TOPIC } from '../../protocols/records/delay-topic.ts';
 import { withDeadline } from '../../storage/base/timeout.ts';
+import type { RetentionLimits } from '../../storage/index.ts';
 import { type Append, isOutOfDescriptors, type PartitionLog, StorageError } from '../../storage/index.ts';
 import { AdvanceListeners } from './advance-listeners.ts';
 import type { LeaderProxy, PartitionOffsets } from './leader-proxy.ts';
@@ -635,6 +636,12 @@ export class HubPartition implements Partition {
     const leader = this.#remoteLeader();
     if (leader !== undefined) return leader.segments();
     return (await this.#log?.reads.segments()) ?? [];
+  }
+
+  async previewStart(limits: RetentionLimits): Promise<number> {
+    const source = this.#remoteLeader() ?? this.#log;
+    if (source === undefined) throw new Error(this.#unavailableRejection.message);
+    return source.previewStart(limits);
   }
 
   async positionOf(offset: number): Promise<BatchPosition | ReadRejected> {

@@ -96,6 +96,13 @@ export interface SegmentView {
   readonly active: boolean;
 }
 
+/** As in a log's config. An absent limit does not apply. */
+export interface RetentionLimits {
+  readonly retentionMs?: number;
+  readonly retentionBytes?: number;
+  readonly sparesBacklogs?: boolean;
+}
+
 export interface TimestampedOffset {
   readonly offset: number;
   readonly timestampMs: number;

@@ -11,6 +11,7 @@ export const FORMAT_FEATURES = [
   'deferred-queues',
   'sink-dead-letters',
   'aedes-expiries',
+  'picked-dead-letters',
 ] as const;
 
 export type FormatFeature = (typeof FORMAT_FEATURES)[number];

@@ -5,6 +5,7 @@
 import { join } from 'node:path';
 import type { SparedSegment } from '../backlog-guard.ts';
 import { assert } from '../base/assert.ts';
+import type { RetentionLimits } from '../base/log-types.ts';
 import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import { startMarkerName } from '../files/file-names.ts';
 import { emptyFile, removeIfExists } from '../files/metadata-file.ts';
@@ -27,6 +28,14 @@ import { sampleRetainedSizes } from './retained-sizes.ts';
 import { isPastRetention, retentionAgeMs, toAgedSegment } from './segment-age.ts';
 
 const NOT_COPIED = 'some of them could not be copied to an internal topic. Retry when it is writable';
+
+interface RetentionPlan {
+  /** The new log start offset. It is below `expiredEnd` if a backlog is spared. */
+  readonly start: number;
+  readonly expiredEnd: number;
+  readonly sparedEnd: number;
+  readonly closedSegments: readonly Segment[];
+}
 
 export class LogRetention {
   readonly #store: StoreContext;
@@ -126,12 +135,32 @@ export class LogRetention {
     if (this.#isRollDue(now)) await this.#appender.sealActive();
     else await this.#appender.trimIdlePreallocation(now.monotonicMs);
     if (this.#appliesRetention) {
-      const start = await this.#startAfterRetention(now);
+      const { config } = this.#appender;
+      const { start, expiredEnd, sparedEnd, closedSegments } = await this.#plan(now, config);
+      const latest = Number.isFinite(config.retentionMs) ? withSkippedTime(now) : undefined;
+      const end = latest && (await this.#expiredEnds(closedSegments, expiredEnd, latest, config)).at(-1);
+      this.#unconfirmed = end === undefined ? undefined : { end, retentionMs: config.retentionMs };
+      this.#sparedEnd = sparedEnd;
       const removableEnd = this.#store.removalGuards.isEmpty ? start : await this.#removableEnd(start);
       // A replica that has become a follower meanwhile deletes only what its leader decides.
       if (this.#appliesRetention) this.#advanceStartOffset(removableEnd);
     }
     await this.exclusively(() => this.#persistStart());
+  }
+
+  /** The log start offset that {@link maintain} would set now under these limits. */
+  async previewStart(limits: RetentionLimits): Promise<number> {
+    const now = readClocks(this.#store.clock);
+    const unlimited = { retentionMs: Number.POSITIVE_INFINITY, retentionBytes: Number.POSITIVE_INFINITY };
+    const config = {
+      ...this.#appender.config,
+      deletes: true,
+      sparesBacklogs: false,
+      ...unlimited,
+      ...limits,
+    };
+    const rolling = this.#isRollDue(now, config) ? this.#appender.active : undefined;
+    return (await this.#plan(now, config, rolling)).start;
   }
 
   /** Deletes the segment, even if it is active, provided that it is the oldest and the cleanup policy allows. */
@@ -276,10 +305,9 @@ export class LogRetention {
   }
 
   /** An idle segment also rolls once it is past retention, because only closed segments can be deleted. */
-  #isRollDue({ monotonicMs }: ClockReading): boolean {
+  #isRollDue({ monotonicMs }: ClockReading, config = this.#appender.config): boolean {
     if (this.#appender.isRollDueByAge(monotonicMs)) return true;
-    const { active, config } = this.#appender;
-    const appendedAtMs = active?.appendedAtMonotonicMs;
+    const appendedAtMs = this.#appender.active?.appendedAtMonotonicMs;
     return config.deletes && appendedAtMs !== undefined && monotonicMs - appendedAtMs > config.retentionMs;
   }
 
@@ -298,10 +326,9 @@ export class LogRetention {
     );
   }
 
-  /** Returns the log start offset that satisfies both size and time retention. */
-  async #startAfterRetention(now: ClockReading): Promise<number> {
+  /** Applies size and time retention. @param rolling the active segment, if it is to count as closed */
+  async #plan(now: ClockReading, config: LogConfig, rolling?: Segment): Promise<RetentionPlan> {
     const { segments } = this.#log;
-    const { config } = this.#appender;
     const sizeOf =
       segments.diskBytes > config.retentionBytes
         ? await sampleRetainedSizes(this.#store, this.#log)
@@ -309,7 +336,7 @@ export class LogRetention {
     const upToOffset = Math.min(this.#log.partition.highWatermark, this.#log.partition.flushedOffset);
     const closedSegments: Segment[] = [];
     for (const segment of segments) {
-      if (!this.#isClosed(segment) || segment.endOffset > upToOffset) break;
+      if (segment !== rolling && (!this.#isClosed(segment) || segment.endOffset > upToOffset)) break;
       closedSegments.push(segment);
     }
     let start = this.#startOffset;
@@ -318,16 +345,18 @@ export class LogRetention {
       const last = closedSegments[excessSegmentCount(closedSegments.map(sizeOf), logBytes, config) - 1];
       if (last !== undefined) start = Math.max(start, last.endOffset);
     }
-    if (!Number.isFinite(config.retentionMs)) return start;
+    if (!Number.isFinite(config.retentionMs))
+      return { start, expiredEnd: start, sparedEnd: 0, closedSegments };
     const expiredEnds = await this.#expiredEnds(closedSegments, start, now, config);
     const expiredEnd = expiredEnds.at(-1) ?? start;
-    const latest = withSkippedTime(now);
-    const end = latest && (await this.#expiredEnds(closedSegments, expiredEnd, latest, config)).at(-1);
-    this.#unconfirmed = end === undefined ? undefined : { end, retentionMs: config.retentionMs };
     const guard = config.sparesBacklogs && expiredEnd > start ? this.#store.backlogs.guard : undefined;
     const neededOffset = guard === undefined ? expiredEnd : await guard.neededFrom(this.#log.partition);
-    this.#sparedEnd = neededOffset < expiredEnd ? expiredEnd : 0;
-    return expiredEnds.findLast((endOffset) => endOffset <= neededOffset) ?? start;
+    return {
+      start: expiredEnds.findLast((endOffset) => endOffset <= neededOffset) ?? start,
+      expiredEnd,
+      sparedEnd: neededOffset < expiredEnd ? expiredEnd : 0,
+      closedSegments,
+    };
   }
 
   /** The end offsets of the consecutive expired segments above `start`. */
@@ -348,6 +377,9 @@ export class LogRetention {
 
   async #isExpired(segment: Segment, now: ClockReading, config: LogConfig): Promise<boolean> {
     const { indexBuilder, background } = this.#log;
+    // Only a preview reaches the active segment, whose last record must not be cached.
+    if (segment === this.#appender.active)
+      return now.monotonicMs - (segment.appendedAtMonotonicMs ?? now.monotonicMs) > config.retentionMs;
     const times =
       (await indexBuilder.indexedTimes(segment)) ?? (await this.#unindexedTimes(segment, now, config));
     if (await isPastRetention(this.#store, this.#log, segment, times, now, config.retentionMs)) return true;

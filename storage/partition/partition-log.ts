@@ -5,7 +5,13 @@ import { basename, dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { SparedSegment } from '../backlog-guard.ts';
 import { assert } from '../base/assert.ts';
-import type { BatchOptions, EpochEnd, RecordRange, TimestampedOffset } from '../base/log-types.ts';
+import type {
+  BatchOptions,
+  EpochEnd,
+  RecordRange,
+  RetentionLimits,
+  TimestampedOffset,
+} from '../base/log-types.ts';
 import { type DirtyRange, PartitionTail } from '../cache/tail-cache.ts';
 import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import type { Manifest, RecoveryCheckpoint } from '../files/manifest.ts';
@@ -494,6 +500,11 @@ export class PartitionLog implements FlusherHost {
   /** See {@link LogRetention.spared}. */
   get spared(): readonly SparedSegment[] {
     return this.#retention.spared;
+  }
+
+  /** See {@link LogRetention.previewStart}. @throws StorageError io */
+  previewStart(limits: RetentionLimits): Promise<number> {
+    return this.#retention.previewStart(limits);
   }
 
   /** See {@link LogRetention.deleteOldestSegment}. @throws as `deleteRecords` */

@@ -165,9 +165,10 @@ it('shows the state of a queue and sends its dead letters and given-up records b
     session(1, [{ firstOffset: 0, lastOffset: 0, acknowledgeTypes: [3] }]),
   );
   await ui.sees('Dead letters 1');
+  await ui.ask('Send dead letters back');
   await ui.click('Send dead letters back');
-  await ui.confirm('Send dead letters back');
   await ui.sees('Sent 1 record back');
+  await ui.confirm('Close');
   expect(await site.api('queues/g')).toMatchObject({ backlog: 1 });
   await fetch(`${site.hub.adminUrl}/api/v1/queues/g/settings`, {
     method: 'PATCH',
@@ -181,7 +182,8 @@ it('shows the state of a queue and sends its dead letters and given-up records b
     session(3, [{ firstOffset: 0, lastOffset: 0, acknowledgeTypes: [3] }]),
   );
   await ui.sees('jobs/0 offset 0 1 rejected');
+  await ui.ask('Send given-up records back');
   await ui.click('Send given-up records back');
-  await ui.confirm('Send given-up records back');
+  await ui.confirm('Close');
   await expect.poll(() => site.api('queues/g')).toMatchObject({ backlog: 1, givenUp: 0 });
 });

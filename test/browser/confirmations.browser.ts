@@ -35,10 +35,10 @@ it('needs a unit for a retention, and asks with the number of records that it de
   await seesBeside('Value', '"30" needs a unit');
   await ui.fill({ Value: '1ms' });
   await enter();
-  await ui.sees('This deletes 5 of 5 records');
+  await ui.sees('This deletes at least 5 of 5 records');
   await enter();
   await ui.page.getByLabel('Value').press('Enter');
-  await ui.sees('This deletes 5 of 5 records');
+  await ui.sees('This deletes at least 5 of 5 records');
   expect(await configOf('kept', 'retention.ms')).toBe(`${7 * DAY_MS}`);
   await ui.fill({ Value: '30d' });
   await ui.confirm('Save');
@@ -49,7 +49,7 @@ it('asks before a size limit, compaction, a restored default and a deletion', as
   await ui.click('Edit', ui.row('retention.bytes'));
   await ui.fill({ Value: '1GiB' });
   await ui.click('Save');
-  await ui.sees('This deletes 0 of 5 records');
+  await ui.sees('This deletes at least 0 of 5 records');
   await ui.confirm('Save and delete');
   expect(await configOf('kept', 'retention.bytes')).toBe(`${2 ** 30}`);
   for (const [setting, fields, effect] of [
@@ -63,7 +63,7 @@ it('asks before a size limit, compaction, a restored default and a deletion', as
     await ui.confirm('Cancel');
   }
   await ui.click('Delete topic');
-  await ui.sees('Delete kept and its 5 records');
+  await ui.sees('Delete kept and at least 5 records');
   await enter();
   await ui.page.locator('dialog').waitFor({ state: 'detached' });
   expect(await site.api('topics/kept')).toMatchObject({ records: 5, cleanupPolicy: 'delete' });
@@ -117,7 +117,7 @@ it('only previews a reset on Enter, and resets partitions without a commit too',
   await ui.open('consumers', { protocol: 'kafka', id: 'g' });
   await ui.click('Reset offsets');
   await enter();
-  await ui.sees('skips 0 records and repeats 2. It also sets the first offset of 2 partitions.');
+  await ui.sees('skips 0 records and repeats 2 records. It also sets the first offset of 2 partitions.');
   await enter();
   await ui.scope.getByLabel('Topic').press('Enter');
   await ui.sees('Apply reset');

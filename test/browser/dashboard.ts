@@ -72,6 +72,12 @@ export class Dashboard {
       .click();
   }
 
+  /** Opens a dialog, and waits for its question. */
+  async ask(name: string, within = this.scope): Promise<void> {
+    await this.click(name, within);
+    await this.page.locator('dialog form').waitFor();
+  }
+
   /** Clicks a dialog's button and waits for the dialog to close. */
   async confirm(name: string): Promise<void> {
     await this.click(name, this.page.locator('dialog'));

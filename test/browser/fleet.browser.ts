@@ -68,10 +68,12 @@ it('commands all devices once, although the first response is lost', async () =>
   await ui.click('Send');
   await ui.sees('did you mean "pump-7"?');
   await ui.fill({ To: '@all' });
-  await ui.page.route('**/api/v1/commands', (route) => route.fetch().then(() => route.abort()), { times: 1 });
+  await ui.page.route('**/api/v1/commands?*', (route) => route.fetch().then(() => route.abort()), {
+    times: 1,
+  });
   await ui.click('Send');
   await ui.click('Send to 2 devices');
-  await ui.sees('The hub cannot be reached.');
+  await ui.sees('The command may have been stored.');
   await ui.click('Send');
   await ui.confirm('Send to 2 devices');
   await ui.sees('Outcome 1 acknowledged, 1 waiting');
@@ -144,7 +146,7 @@ it('requires a choice for a name with leftovers', async () => {
   await ui.page.getByLabel('This name is for').selectOption('delete');
   await ui.scope.getByLabel('Name', { exact: true }).press('Enter');
   expect(JSON.stringify(await site.api('access/rules'))).toContain('@north');
-  await ui.click('Add');
+  await ui.click('Delete and add');
   await ui.sees('Copy the password now');
   await ui.confirm('Show its settings');
   expect(JSON.stringify(await site.api('access/rules'))).not.toContain('@north');

@@ -34,7 +34,9 @@ it("reviews a sink's dead letter, and sends its record again", async () => {
   await ui.click('Review');
   await ui.sees('orders/0 offset 0');
   endpoint.answer = () => 200;
-  await ui.confirm('Send again');
+  await ui.click('Send again');
+  await ui.sees('Delivered 1 of 1 record.');
+  await ui.confirm('Close');
   await expect.poll(() => endpoint.values).toEqual(['accepted', 'refused']);
   await ui.page.getByText('1 dead letter').waitFor({ state: 'detached' });
 });

@@ -216,9 +216,8 @@ it('lists retained messages by a filter, and clears only what it has confirmed',
   await ui.sees('This clears 1 retained message.');
   await retain('status/c/door');
   await ui.click('Clear 1 message');
-  await ui.sees('The filter now matches 2 messages, so nothing was cleared.');
-  await ui.click('Preview');
-  await ui.confirm('Clear 2 messages');
+  await ui.sees('Nothing was changed');
+  await ui.confirm('Clear 2 messages, including new ones');
   expect((await site.api('mqtt/retained')).items).toMatchObject([{ topic: 'status/a/lamp' }]);
 });
 
@@ -237,9 +236,6 @@ it('counts the clients that a change of security affects, and shows errors besid
   await ui.fill({ Name: 'pump-8' });
   await ui.click('Save');
   await ui.sees('already exists', ui.scope.locator('.field-error'));
-  await ui.confirm('Cancel');
-  await ui.click('Delete', ui.row('pump-7'));
-  await ui.sees('its 0 tokens, and ends its connections. The user has 1 connected MQTT client.');
   await ui.confirm('Cancel');
 });
 

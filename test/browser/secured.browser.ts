@@ -104,10 +104,11 @@ it('revokes a token, and edits and deletes a user and a rule', async () => {
   await ui.click('Edit', ui.row(HTML));
   await ui.fill({ Role: 'viewer' });
   await ui.click('Save');
+  await ui.click('Change role');
   await ui.sees('first role needs a new password');
   await ui.fill({ Password: 'a longer password' });
   await ui.click('Save');
-  await ui.confirm('Change password');
+  await ui.confirm('Change role');
   await ui.sees(`${HTML} viewer set API 0`);
   await ui.click('Delete', ui.row(HTML));
   await ui.sees('It also deletes 1 access rule.');

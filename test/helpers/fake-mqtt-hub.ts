@@ -256,6 +256,10 @@ export class FakePartition implements Partition {
     return undefined;
   }
 
+  previewStart(): never {
+    throw new Error('not implemented in FakeHub');
+  }
+
   offsetOfMaxTimestamp(): never {
     throw new Error('not implemented in FakeHub');
   }

@@ -10,6 +10,8 @@ import type {
   BridgeView,
   LossCounts,
   MetricSink,
+  Span,
+  SpanCount,
   Timer,
 } from '../../port/index.ts';
 import { countLost } from '../../records/losses.ts';
@@ -114,6 +116,10 @@ export class Bridge {
   /** Calls of this method, {@link reset} and {@link stop} must not overlap. */
   async positions(): Promise<readonly BridgePosition[]> {
     return (await this.#session.positions()) ?? this.#whileStopped(() => this.#session.move([]));
+  }
+
+  count(spans: readonly Span[]): Promise<SpanCount[]> {
+    return this.#session.count(spans);
   }
 
   async reset(positions: readonly BridgePosition[]): Promise<void> {

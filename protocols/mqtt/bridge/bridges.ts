@@ -1,4 +1,5 @@
 // The configured bridges. In a cluster, each runs on the node that coordinates its local session.
+
 import { isDeepStrictEqual } from 'node:util';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { BRIDGE_CLIENT_ID_PREFIX, isBridgeSession } from '../../mapping/bridge-names.ts';
@@ -9,6 +10,8 @@ import type {
   LossCounts,
   MetricSink,
   MqttBridgeAdmin,
+  Span,
+  SpanCount,
   Timer,
 } from '../../port/index.ts';
 import { readBacklog } from './backlog.ts';
@@ -66,6 +69,10 @@ export class Bridges implements MqttBridgeAdmin {
     if (!this.#running.has(name)) return undefined;
     // An unreadable session also fails the bridge's next attempt, which reports it.
     return readBacklog(this.#host, BRIDGE_CLIENT_ID_PREFIX + name).catch(() => undefined);
+  }
+
+  count(name: string, spans: readonly Span[]): Promise<readonly SpanCount[]> {
+    return this.#exclusively(name, (bridge) => bridge.count(spans));
   }
 
   reset(name: string, positions: readonly BridgePosition[]): Promise<void> {

@@ -10,6 +10,8 @@ import type {
   BridgeView,
   MqttSubscriberAdmin,
   Principal,
+  Span,
+  SpanCount,
   SubscriberView,
 } from '../../port/index.ts';
 import { lagFrom } from '../../records/lag.ts';
@@ -51,6 +53,9 @@ const RETAIN_HANDLING = { SEND: 0, OMIT: 2 } as const;
 const RETAINED_CHECK_FILTER = '$bridge/retained-check';
 /** A subscription to this unused topic marks a bridge whose client ID depends on its prefix. It maps to no partition. */
 const PREFIXED_ID_FILTER = '$SYS/bridge/prefixed-id';
+
+/** A longer queue is counted from the index. */
+const COUNT_READ_MAX = 1000;
 
 export class LocalSession {
   readonly clientId: string;
@@ -200,6 +205,30 @@ export class LocalSession {
     const { connected, positions = [] } = (await this.#host.subscribers.read(this.clientId)) ?? {};
     const session = this.#liveSession();
     return connected && session ? includeInFlight(session, positions) : undefined;
+  }
+
+  /** The messages in each span, as the difference between the queues of offline sessions at its two ends. */
+  async count(spans: readonly Span[]): Promise<SpanCount[]> {
+    const { queues } = this.#host.context.dispatchers;
+    const options = { qos: this.#qos, noLocal: true, retainAsPublished: true, identifier: 0, starts: [] };
+    const subscriptions = this.#outboundFilters.map((filter) => ({ filter, ...options }));
+    const queueFrom = (end: 'offset' | 'endOffset') => {
+      const cursors = spans.map((span) => {
+        const { topicId, partition } = span.partition;
+        return { topicId, partition, offset: span[end] };
+      });
+      return queues.count(queues.ofStored(this.clientId, { subscriptions, cursors }), COUNT_READ_MAX);
+    };
+    const [whole, rest] = await Promise.all([queueFrom('offset'), queueFrom('endOffset')]);
+    return spans.map(({ partition, offset, endOffset }) => {
+      // Subtracting an upper bound could give too few.
+      const later = rest.isExact ? (rest.byPartition.get(partition) ?? 0) : 0;
+      const records = Math.max(0, (whole.byPartition.get(partition) ?? 0) - later);
+      return {
+        records: Math.min(records, lagFrom(partition, offset, endOffset)),
+        isEstimate: !(whole.isExact && rest.isExact),
+      };
+    });
   }
 
   /** Durably moves the offline session's cursors, and returns all its positions. */

@@ -189,6 +189,7 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
   dismissSinkGivenUp: SINK,
   dismissSinkRecords: SINK,
   redriveSink: SINK,
+  redriveSinkRecords: SINK,
   pauseSink: SINK,
   resumeSink: SINK,
   deleteSink: SINK,

@@ -6,6 +6,7 @@ import { getsReceipts } from '../../../protocols/mapping/receipts.ts';
 import type { Partition, Principal } from '../../../protocols/port/index.ts';
 import { auditDenial } from '../http/access.ts';
 import { textToBytes } from '../http/byte-text.ts';
+import { type Confirmed, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError } from '../http/errors.ts';
 import { refreshMetadata } from '../http/nodes.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
@@ -62,7 +63,11 @@ export class CommandRequest {
     for (const release of this.#releases) release();
   }
 
-  async send(writer: CommandWriter, body: NewCommandBody): Promise<Followed & { isDuplicate: boolean }> {
+  async send(
+    writer: CommandWriter,
+    body: NewCommandBody,
+    query: Confirmed,
+  ): Promise<Followed & { isDuplicate: boolean }> {
     const [target, principal, { owner }] = [this.#target, this.#principal, this.#scanner];
     const { hub } = target;
     const { to, subtopic, expirySeconds, id = newCommandId(hub.clock.now()) } = body;
@@ -82,6 +87,7 @@ export class CommandRequest {
     const recipients = await recipientsOf(hub, owner, to, address);
     if (isGroup(to) ? recipients.length === 0 : !(await isDevice(target, to)))
       throw await unknownTarget(target, principal, owner, to, subtopic);
+    await requireConfirmed(query, () => recipients.length);
     const partition = receiptsPartition(hub, id);
     const receiptsStart = partition?.hasKnownEnd ? { partition, offset: partition.highWatermark } : undefined;
     const written = await writer.write({ principal, id, mqttTopic, payload, expirySeconds });

@@ -1,7 +1,9 @@
 // The routes that send a command to devices, and report its outcomes.
+
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpAuthenticator } from '../auth/authenticator.ts';
 import { admitRequest } from '../auth/guard.ts';
+import { confirmedQuery } from '../http/confirmed.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { admitRead } from '../http/read-quota.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
@@ -49,6 +51,7 @@ export function commandRoutes(server: HttpServer, parts: Parts, auth: HttpAuthen
         'not_found',
         'conflict',
         'limit_reached',
+        'precondition_failed',
         'schema_mismatch',
         'too_many_requests',
         'quota_exceeded',
@@ -62,6 +65,7 @@ export function commandRoutes(server: HttpServer, parts: Parts, auth: HttpAuthen
       operationId: 'sendCommand',
       summary: 'Send a command to a device, a group or all devices, and wait for the receipts.',
       tags: ['mqtt'],
+      querystring: confirmedQuery('recipients'),
       body: newCommandSchema,
       response: { 200: statusSchema, ...errorResponses },
     },
@@ -69,7 +73,7 @@ export function commandRoutes(server: HttpServer, parts: Parts, auth: HttpAuthen
       serve(request, reply, async (work) => {
         const memory = memoryOf(request);
         const { isDuplicate, ...sent } = await memory
-          .during(() => work.send(commands, request.body))
+          .during(() => work.send(commands, request.body, request.query))
           .catch((error) => {
             server.counters.commands.failed++;
             throw error;

@@ -5,7 +5,8 @@ import { resourceOwner } from '../../../protocols/access/owners.ts';
 import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import type { DeviceCustomers, DeviceOutcome, Principal } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
-import { requireErasable, startErasure } from '../devices/erasure-routes.ts';
+import { countRecords, requireErasable, startErasure } from '../devices/erasure-routes.ts';
+import { type Confirmed, requireConfirmed } from '../http/confirmed.ts';
 import { refreshAllNodes, refreshMetadata } from '../http/nodes.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireSuccess } from '../security/errors.ts';
@@ -14,7 +15,7 @@ import { findHistory, type History } from './history.ts';
 
 const NAMES_PENDING_MAX = 16;
 
-export interface Assignment {
+export interface Assignment extends Confirmed {
   readonly actor: Principal;
   readonly names: readonly string[];
   readonly customer: string | undefined;
@@ -41,7 +42,7 @@ export interface AssignmentResult extends Partial<Cancelled> {
 export async function assignDevices(
   target: AdminTarget,
   customers: DeviceCustomers,
-  { actor, names, customer, history: choice, isPartial = false }: Assignment,
+  { actor, names, customer, history: choice, isPartial = false, confirmed }: Assignment,
 ): Promise<AssignmentResult[]> {
   const { hub } = target;
   await refreshMetadata(hub);
@@ -51,6 +52,7 @@ export async function assignDevices(
   const checked = customer === undefined || choice === 'keep' ? [] : changing;
   const scope = choice === 'erase' ? 'unerasable' : 'all';
   const survey = choice === 'erase' ? await requireErasable(target, actor, changing, isPartial) : undefined;
+  await requireConfirmed({ confirmed }, () => countRecords(survey));
   const histories = await findHistory(target, resourceOwner(hub.access, actor), checked, scope);
 
   const leaving = changing.filter((name) => !histories.has(name));

@@ -6,7 +6,7 @@ import type { HttpServer } from '../http/http-server.ts';
 import { refreshAllNodes } from '../http/nodes.ts';
 import { errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { batchRoute, namesSchema, requireLogins } from '../security/device-logins.ts';
+import { batchRoute, confirmedBatchRoute, namesSchema, requireLogins } from '../security/device-logins.ts';
 import { requireSuccess } from '../security/errors.ts';
 import { assignDevices } from './assign.ts';
 
@@ -36,12 +36,15 @@ export function customerRoutes(server: HttpServer, target: AdminTarget): void {
   const { hub } = target;
 
   server.post('/api/v1/device-logins::assign', {
-    ...batchRoute(
-      'assignDevices',
-      "Give devices to a customer. Leaving a customer cancels a device's waiting, delayed and retained commands.",
-      assignmentSchema,
+    ...confirmedBatchRoute(
+      batchRoute(
+        'assignDevices',
+        "Give devices to a customer. Leaving a customer cancels a device's waiting, delayed and retained commands.",
+        assignmentSchema,
+      ),
+      'records to erase',
     ),
-    handler: async ({ principal: actor, body }) => {
+    handler: async ({ principal: actor, body, query }) => {
       const { customers } = requireLogins(target);
       const results = await assignDevices(target, customers, {
         actor,
@@ -49,6 +52,7 @@ export function customerRoutes(server: HttpServer, target: AdminTarget): void {
         customer: body.customer ?? undefined,
         history: body.history,
         isPartial: body.partial,
+        confirmed: query.confirmed,
       });
       return { results, isBackedUp: await target.continuousBackup?.storeLedger() };
     },

@@ -1,4 +1,5 @@
 // Routes that erase the messages of devices, and show the progress.
+
 import * as z from 'zod';
 import { auditChange } from '../../../protocols/access/audit.ts';
 import { resourceOwner } from '../../../protocols/access/owners.ts';
@@ -6,6 +7,7 @@ import { reservedNames } from '../../../protocols/mapping/device-templates.ts';
 import type { Principal } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { sum } from '../../../storage/base/sum.ts';
+import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { refreshMetadata } from '../http/nodes.ts';
@@ -88,19 +90,21 @@ export function erasureRoutes(server: HttpServer, target: AdminTarget): void {
     config: {
       role: 'admin',
       isSelfAudited: true,
-      errorCodes: ['conflict', 'not_found', 'not_ready', 'limit_reached', 'storage'],
+      errorCodes: ['conflict', 'not_found', 'not_ready', 'limit_reached', 'precondition_failed', 'storage'],
     },
     bodyLimit: BODY_BYTES_MAX,
     schema: {
       operationId: 'eraseDevices',
       summary: "Start to erase devices' messages for good, or only describe what that covers.",
       tags: ['users'],
+      querystring: confirmedQuery('records'),
       body: requestSchema,
       response: { 200: planSchema, ...errorResponses },
     },
-    handler: async ({ principal, body: { devices, confirm = false, partial = false } }) => {
+    handler: async ({ principal, body: { devices, confirm = false, partial = false }, query }) => {
       const names = [...new Set(devices.map(({ name }) => name))];
-      const { records, isComplete } = await requireErasable(target, principal, names, partial);
+      const survey = await requireErasable(target, principal, names, partial);
+      await requireConfirmed(query, () => countRecords(survey));
       const plan = await requireErasures(target).preview(names);
       if (confirm) await startErasure(target, principal, names);
       const isBackedUp = confirm ? await target.continuousBackup?.storeLedger() : undefined;
@@ -108,8 +112,8 @@ export function erasureRoutes(server: HttpServer, target: AdminTarget): void {
         isAccepted: confirm,
         isBackedUp,
         ...plan,
-        records: sum([...records.values()], (each) => each),
-        isCountComplete: isComplete,
+        records: countRecords(survey),
+        isCountComplete: survey.isComplete,
         notReached: NOT_REACHED,
       };
     },
@@ -135,6 +139,10 @@ export function erasureRoutes(server: HttpServer, target: AdminTarget): void {
       return { ...page, items: views.map((view) => (view.state === 'done' ? view : { ...view, ...status })) };
     },
   });
+}
+
+export function countRecords(survey: Survey | undefined): number {
+  return sum([...(survey?.records.values() ?? [])], (each) => each);
 }
 
 /** Returns the devices whose commands may still wait. The names must have passed {@link requireErasable}. */

@@ -1,10 +1,12 @@
 // The request, result and steps that the resets of sinks and bridges share.
+
 import * as z from 'zod';
-import type { Hub, Partition, Principal } from '../../../protocols/port/index.ts';
+import type { Hub, Partition, Principal, Span, SpanCount } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import { count, topicParam } from '../http/schemas.ts';
+import { countFields, countRequest, spanOf } from './reset-counts.ts';
 import {
   partitionKey,
   RESET_FORMS,
@@ -27,6 +29,7 @@ interface Move extends Position {
 interface Cursors {
   /** Returns the positions in the requested topics. */
   read(): readonly Position[] | Promise<readonly Position[]>;
+  count(spans: readonly Span[]): Promise<readonly SpanCount[]>;
   write(positions: readonly Position[]): Promise<void>;
 }
 
@@ -47,19 +50,22 @@ export const cursorResetBody = z.strictObject({
         'Moves only these partitions, and overrides `to`, for example with the result of a dry run.',
     }),
   dryRun: z.boolean().optional().meta({ description: 'Returns the result without applying it.' }),
+  count: countRequest,
 });
 
 export const cursorResetResult = z.strictObject({
   name: z.string(),
   dryRun: z.boolean(),
-  partitions: z.array(z.strictObject({ topic: z.string(), partition: count, before: count, after: count })),
+  partitions: z.array(
+    z.strictObject({ topic: z.string(), partition: count, before: count, after: count, ...countFields }),
+  ),
 });
 export type CursorReset = z.output<typeof cursorResetResult>;
 
 export async function resetCursors(
   hub: Hub,
   principal: Principal,
-  { to, topics, partitions: offsets, dryRun = false }: z.output<typeof cursorResetBody>,
+  { to, topics, partitions: offsets, dryRun = false, count: isCounted }: z.output<typeof cursorResetBody>,
   cursors: Cursors,
 ): Promise<Omit<CursorReset, 'name'>> {
   requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
@@ -74,12 +80,15 @@ export async function resetCursors(
       throw new AdminError('not_ready', `partition ${partitionKey(partition)} has no available leader`);
   }
   const after = await mapConcurrently(moves, LOOKUP_CONCURRENCY, (move) => resolve(hub, move));
+  const spans = after.map(({ partition, offset }, index) => spanOf(partition, moves[index]!.offset, offset));
+  const counts = isCounted ? await cursors.count(spans) : [];
   if (!dryRun) await cursors.write(after);
   const partitions = after.map(({ partition: { topic, partition }, offset }, index) => ({
     topic,
     partition,
     before: moves[index]!.offset,
     after: offset,
+    ...counts[index],
   }));
   return { dryRun, partitions };
 }

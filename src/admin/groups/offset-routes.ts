@@ -22,6 +22,7 @@ import type { AdminTarget } from '../http/target.ts';
 import { requirePartition, requireTopic } from '../topics/errors.ts';
 import { groupError, requireGroup } from './errors.ts';
 import { uncommittedPartitions, uncommittedPartitionsSchema } from './lag.ts';
+import { countFields, countRequest, countSpan, spanOf } from './reset-counts.ts';
 import {
   partitionKey,
   RESET_BODY_BYTES_MAX,
@@ -63,6 +64,7 @@ const resetBody = z
     }),
     partitions: z.array(topicPartitionSchema).min(1).max(PARTITIONS_MAX).optional(),
     dryRun: z.boolean().optional().meta({ description: 'Returns the result without applying it.' }),
+    count: countRequest,
   })
   .meta({
     id: 'OffsetReset',
@@ -82,6 +84,7 @@ const resetSchema = z
         after: count.nullable().meta({
           description: 'Null if `to` is a relative shift and the partition has no committed offset.',
         }),
+        ...countFields,
       }),
     ),
   })
@@ -188,7 +191,12 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
           ? undefined
           : await target.groups.commitOffsets(groupId, offsets, resourceOwner(hub.access, request.principal));
       if (error !== undefined) throw groupError(error);
-      return { groupId, dryRun, partitions: items };
+      const counted = items.map((item, index) =>
+        request.body.count && item.before !== null && item.after !== null
+          ? { ...item, ...countSpan(hub, spanOf(partitions[index]!, item.before, item.after)) }
+          : item,
+      );
+      return { groupId, dryRun, partitions: counted };
     },
   });
 

@@ -1,7 +1,9 @@
 // Routes that list, describe and delete consumer groups.
+
 import * as z from 'zod';
 import type { GroupMemberView, GroupView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
+import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { count, errorResponses } from '../http/schemas.ts';
@@ -109,17 +111,22 @@ export function groupRoutes(server: HttpServer, target: AdminTarget): void {
   });
 
   server.delete('/api/v1/groups/:group', {
-    config: { role: 'operator', errorCodes: ['not_found', 'group_not_empty', 'storage', 'not_ready'] },
+    config: {
+      role: 'operator',
+      errorCodes: ['not_found', 'group_not_empty', 'precondition_failed', 'storage', 'not_ready'],
+    },
     schema: {
       operationId: 'deleteGroup',
       summary: 'Delete an empty group and its offsets.',
       tags: ['groups'],
       params,
+      querystring: confirmedQuery('committed offsets'),
       response: { 204: z.null().meta({ description: 'The group was deleted.' }), ...errorResponses },
     },
     handler: async (request, reply) => {
       const groupId = request.params.group;
       requireAccess(hub.access, request.principal, 'delete', 'group', groupId);
+      await requireConfirmed(request.query, () => target.groups.offsets(groupId)?.length ?? 0);
       const error = await target.groups.delete(groupId);
       if (error !== undefined) throw groupError(error);
       reply.code(204);

@@ -7,6 +7,7 @@ import { countLost } from '../../../protocols/records/losses.ts';
 import { cursorResetBody, cursorResetResult, resetCursors, selectTopics } from '../groups/cursor-reset.ts';
 import { RESET_BODY_BYTES_MAX } from '../groups/reset-target.ts';
 import { requireAccess } from '../http/access.ts';
+import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
@@ -193,6 +194,7 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
           await requireBridge(bridges, name);
           return selectTopics(subject, await bridges!.positions(name).catch(unavailable), body.topics);
         },
+        count: (spans) => bridges!.count(name, spans).catch(unavailable),
         write: (positions) => bridges!.reset(name, positions).catch(unavailable),
       });
       return { name, ...result };
@@ -200,18 +202,20 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
   });
 
   server.post('/api/v1/mqtt/bridges/:bridge(^.+)::dismiss', {
-    config: { role: 'operator', errorCodes: ['not_found', 'not_ready'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'precondition_failed', 'not_ready'] },
     schema: {
       operationId: 'dismissMqttBridgeLosses',
       summary: 'Stop listing the messages that a bridge has lost so far. Its backlog stays.',
       tags: ['mqtt'],
       params: bridgeParams,
+      querystring: confirmedQuery('lost messages'),
       response: { 200: dismissalSchema, ...errorResponses },
     },
-    handler: async ({ principal, params: { bridge: name } }) => {
+    handler: async ({ principal, params: { bridge: name }, query }) => {
       const { hub, messaging } = target;
       requireAccess(hub.access, principal, 'alter-configs', 'cluster', hub.cluster.clusterId);
-      await requireBridge(messaging?.bridges, name);
+      const view = await requireBridge(messaging?.bridges, name);
+      await requireConfirmed(query, () => countLost(view.losses ?? {}));
       const losses = await messaging!.bridges.dismiss(name).catch((cause: Error) => {
         const message = `the losses of bridge "${name}" cannot be dismissed: ${cause.message}`;
         throw new AdminError('not_ready', message, { hint: 'retry', cause });
@@ -222,9 +226,10 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
 }
 
 /** @throws AdminError */
-async function requireBridge(bridges: MqttBridgeAdmin | undefined, name: string): Promise<void> {
-  if (!(await bridges?.list())?.some((view) => view.name === name))
-    throw new AdminError('not_found', `bridge "${name}" is not configured`, { field: 'bridge' });
+async function requireBridge(bridges: MqttBridgeAdmin | undefined, name: string): Promise<BridgeView> {
+  const view = (await bridges?.list())?.find((each) => each.name === name);
+  if (view !== undefined) return view;
+  throw new AdminError('not_found', `bridge "${name}" is not configured`, { field: 'bridge' });
 }
 
 function* notesOf(view: BridgeView): Generator<string> {

@@ -1,9 +1,12 @@
 // The route that cancels the messages that wait for a device.
+
 import * as z from 'zod';
+import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { countWaiting } from './devices.ts';
 import { clientParams, requireMqttAdmin } from './mqtt-admin.ts';
 import { sessionNotFoundError } from './sessions.ts';
 
@@ -23,17 +26,22 @@ export type Cancellation = z.output<typeof resultSchema>;
 
 export function deviceCancelRoute(server: HttpServer, target: AdminTarget): void {
   server.post('/api/v1/mqtt/devices/:client/messages::cancel', {
-    config: { role: 'operator', errorCodes: ['not_found', 'limit_reached', 'storage', 'not_ready'] },
+    config: {
+      role: 'operator',
+      errorCodes: ['not_found', 'limit_reached', 'precondition_failed', 'storage', 'not_ready'],
+    },
     schema: {
       operationId: 'cancelMqttDeviceMessages',
       summary: "Drop a session's messages and keep its subscriptions, first disconnecting its client.",
       tags: ['mqtt'],
       params: clientParams,
+      querystring: confirmedQuery('waiting messages'),
       response: { 200: resultSchema, ...errorResponses },
     },
-    handler: async ({ principal, params: { client: clientId } }) => {
-      const { devices } = requireMqttAdmin(target, principal, 'alter-configs');
-      const result = await devices.cancel(clientId).catch((error: unknown) => {
+    handler: async ({ principal, params: { client: clientId }, query }) => {
+      const mqtt = requireMqttAdmin(target, principal, 'alter-configs');
+      await requireConfirmed(query, () => countWaiting(mqtt, clientId));
+      const result = await mqtt.devices.cancel(clientId).catch((error: unknown) => {
         throw new AdminError('storage', `the session of ${clientId} cannot be read`, { cause: error });
       });
       if (result.refused === 'no-session') throw sessionNotFoundError(clientId);

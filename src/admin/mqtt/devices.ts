@@ -139,6 +139,12 @@ export function readDevice(
   });
 }
 
+/** The messages that wait in a session, on any node. Throws like {@link readDevice}. */
+export async function countWaiting(mqtt: MessagingDirectory, clientId: string): Promise<number> {
+  // The session of a bridge is no device.
+  return ((await readDevice(mqtt, clientId)) ?? (await mqtt.sessions.read(clientId)))?.queued ?? 0;
+}
+
 function toOriginItem({ user, address, listener, protocol, nodeId }: DeviceOrigin) {
   return {
     user: user ?? null,

@@ -3,6 +3,7 @@
 import * as z from 'zod';
 import type { MqttRetainedAdmin, RetainedMessageView } from '../../../protocols/port/index.ts';
 import { bytesToText, type TextEncoding, textEncoding } from '../http/byte-text.ts';
+import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { nameQuery, nextCursor, pageQuery, pageSchema } from '../http/paging.ts';
@@ -87,7 +88,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget, limi
   });
 
   server.delete('/api/v1/mqtt/retained', {
-    config: { role: 'operator', errorCodes: ['not_found', 'storage', 'not_ready'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'precondition_failed', 'storage', 'not_ready'] },
     schema: {
       operationId: 'clearRetainedMessages',
       summary: 'Clear retained messages. Their records stay in the log and subscribers are not notified.',
@@ -96,6 +97,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget, limi
         filter: filterSchema,
         topicId: topicIdSchema,
         dryRun: booleanQuery('Counts the messages without clearing them.'),
+        ...confirmedQuery('messages').shape,
       }),
       response: { 200: clearedSchema, ...errorResponses },
     },
@@ -103,8 +105,9 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget, limi
       const { retained } = requireMessaging(target);
       const { filter, topicId } = request.query;
       checkFilter(retained, filter);
-      if (request.query.dryRun)
-        return { cleared: await countTopics(retained.topics(filter, request.principal, 'write', topicId)) };
+      const countMessages = () => countTopics(retained.topics(filter, request.principal, 'write', topicId));
+      if (request.query.dryRun) return { cleared: await countMessages() };
+      await requireConfirmed(request.query, countMessages);
       const cleared = await retained.clear(filter, request.principal, topicId);
       if (typeof cleared === 'number') return { cleared };
       const code = rejectionError(cleared).code === 'not_ready' ? 'not_ready' : 'storage';

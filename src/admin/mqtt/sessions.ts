@@ -3,12 +3,14 @@
 import * as z from 'zod';
 import type { MqttMappingAdmin, SessionDetail, SessionView, Topics } from '../../../protocols/port/index.ts';
 import { lagFrom } from '../../../protocols/records/lag.ts';
+import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { type ConsumedPartition, consumedPartitionSchema } from '../http/consumed-partition.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema } from '../http/paging.ts';
 import { count, errorResponses, milliseconds, queueFields } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { countWaiting } from './devices.ts';
 import {
   clientParams,
   finiteOrNull,
@@ -105,18 +107,21 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
   });
 
   server.delete('/api/v1/mqtt/sessions/:client', {
-    config: { role: 'operator', errorCodes: ['not_found', 'storage'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'precondition_failed', 'storage', 'not_ready'] },
     schema: {
       operationId: 'endMqttSession',
       summary:
         'Delete a session, first disconnecting its client with reason code 0x98. A configured bridge loses only its backlog.',
       tags: ['mqtt'],
       params: clientParams,
+      querystring: confirmedQuery('waiting messages'),
       response: { 204: z.null().meta({ description: 'The session was deleted.' }), ...errorResponses },
     },
     handler: async (request, reply) => {
-      const { sessions, bridges } = requireMqttAdmin(target, request.principal, 'alter-configs');
+      const mqtt = requireMqttAdmin(target, request.principal, 'alter-configs');
+      const { sessions, bridges } = mqtt;
       const { client: clientId } = request.params;
+      await requireConfirmed(request.query, () => countWaiting(mqtt, clientId));
       const result =
         (await bridges.dropBacklog(clientId).catch((error: Error) => error)) ||
         (await sessions.end(clientId));

@@ -1,9 +1,11 @@
 // The routes that report each node's clock and confirm one that is in doubt.
+
 import * as z from 'zod';
 import type { Clock } from '../../../protocols/port/index.ts';
 import { clockStatus } from '../../../storage/base/wall-time.ts';
 import { formatWait } from '../format-wait.ts';
 import { requireAccess } from '../http/access.ts';
+import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageSchema } from '../http/paging.ts';
 import { errorResponses } from '../http/schemas.ts';
@@ -61,17 +63,20 @@ export function clockRoutes(server: HttpServer, { hub }: AdminTarget): void {
   });
 
   server.post('/api/v1/clock::accept', {
-    config: { role: 'admin' },
+    config: { role: 'admin', errorCodes: ['precondition_failed'] },
     schema: {
       operationId: 'acceptClock',
       summary: 'Confirm that the system clock is right. Data that has expired by it is then deleted.',
       tags: ['hub'],
+      querystring: confirmedQuery('milliseconds of skipped time'),
       body: acceptRequest,
       response: { 200: clockPage, ...errorResponses },
     },
-    handler: ({ principal, body }) => {
+    handler: async ({ principal, body, query }) => {
       requireAccess(access, principal, 'alter', 'cluster', cluster.clusterId);
-      if ((body.nodeId ?? cluster.nodeId) === cluster.nodeId) clock.guard?.accept();
+      if ((body.nodeId ?? cluster.nodeId) !== cluster.nodeId) return page();
+      await requireConfirmed(query, () => clock.guard?.skippedMs ?? 0);
+      clock.guard?.accept();
       return page();
     },
   });

@@ -1,11 +1,14 @@
 // Routes for work queues. They run on any node, which asks the queue's coordinator.
+
 import * as z from 'zod';
 import { ownerOf } from '../../../protocols/access/owners.ts';
 import type { GivenUpQuery, QueueError, QueueSummary } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
+import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { encodeCursor, invalidCursorError, nameQuery, pageQuery, paginate } from '../http/paging.ts';
+import { requireFeature } from '../http/require-feature.ts';
 import { errorResponses, integerQuery } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import {
@@ -16,6 +19,7 @@ import {
   queuePage,
   queueSchema,
   redrivenSchema,
+  redriveRequest,
   settingsSchema,
 } from './schemas.ts';
 
@@ -112,16 +116,24 @@ export function queueRoutes(server: HttpServer, { hub }: AdminTarget): void {
   });
 
   server.delete('/api/v1/queues/:queue', {
-    config: { role: 'operator', errorCodes: ['not_found', 'group_not_empty', 'not_ready'] },
+    config: {
+      role: 'operator',
+      errorCodes: ['not_found', 'group_not_empty', 'precondition_failed', 'not_ready'],
+    },
     schema: {
       operationId: 'deleteQueue',
       summary: 'Delete a queue without members, with its progress, filter and settings.',
       tags,
       params,
+      querystring: confirmedQuery('unfinished records, given-up records and dead letters'),
       response: { 204: z.null().meta({ description: 'The queue was deleted.' }), ...errorResponses },
     },
-    handler: async ({ principal, params: { queue } }, reply) => {
+    handler: async ({ principal, params: { queue }, query }, reply) => {
       requireAccess(hub.access, principal, 'delete', 'group', queue);
+      await requireConfirmed(query, async () => {
+        const { backlog, givenUp, deadLetters } = unwrap(await hub.queues.ask('describe', queue, {}));
+        return backlog + givenUp + deadLetters;
+      });
       unwrap(await hub.queues.ask('delete', queue, { keepsSettings: false }));
       reply.code(204);
       return null;
@@ -229,6 +241,24 @@ export function queueRoutes(server: HttpServer, { hub }: AdminTarget): void {
     handler: async ({ principal, params: { queue }, body }) => {
       requireAccess(hub.access, principal, 'delete', 'group', queue);
       return unwrap(await hub.queues.ask('dismiss', queue, { only: body }));
+    },
+  });
+
+  server.post('/api/v1/queues/:queue/given-up::redrive', {
+    config: { role: 'operator', errorCodes: ['conflict', 'limit_reached', 'not_found', 'not_ready'] },
+    bodyLimit: DISMISSAL_BYTES_MAX,
+    schema: {
+      operationId: 'redriveQueueRecords',
+      summary: 'Make only the named given-up records and dead letters pending again.',
+      tags,
+      params,
+      body: redriveRequest,
+      response: { 200: redrivenSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { queue }, body }) => {
+      requireAccess(hub.access, principal, 'read', 'group', queue);
+      requireFeature(hub, 'named-records', 'Sending named records back');
+      return unwrap(await hub.queues.ask('redrive', queue, { countMax: REDRIVE_COUNT_MAX, only: body }));
     },
   });
 

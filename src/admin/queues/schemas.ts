@@ -135,6 +135,19 @@ export const dismissalSchema = z
     examples: [{ records: [{ topic: 'jobs', partition: 0, offset: 7 }] }],
   });
 
+export const redriveRequest = z
+  .strictObject({
+    records: dismissal.records.meta({
+      description: 'Given-up records or, without `deadLetters`, also the records of dead letters.',
+    }),
+    deadLetters: dismissalSchema.shape.deadLetters.meta({ description: "The queue's `deadLetterRange`." }),
+  })
+  .meta({
+    id: 'QueueRedriveRequest',
+    description: 'The records to send back.',
+    examples: [{ records: [{ topic: 'jobs', partition: 0, offset: 7 }] }],
+  });
+
 export const dismissedSchema = z
   .strictObject({ count: count.meta({ description: 'Records that the queue has forgotten.' }) })
   .meta({ id: 'QueueDismissal', description: 'The result of dismissing given-up records.' });

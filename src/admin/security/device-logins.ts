@@ -1,4 +1,5 @@
 // Routes that add, mark and remove devices, and change their passwords, in batches.
+
 import * as z from 'zod';
 import { reservedNames } from '../../../protocols/mapping/device-templates.ts';
 import type {
@@ -7,8 +8,11 @@ import type {
   DevicePassword,
   SessionShortage,
 } from '../../../protocols/port/index.ts';
+import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { sum } from '../../../storage/base/sum.ts';
 import { EPOCH_MS_MIN } from '../../../storage/base/time-spec.ts';
 import { GENERATED_LENGTH_MAX } from '../../config/definitions/generated-passwords.ts';
+import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
@@ -17,6 +21,7 @@ import type { AdminTarget } from '../http/target.ts';
 import { requireSuccess } from './errors.ts';
 import { addDevices, type Leftovers } from './reused-names.ts';
 
+const LOOKUPS_PENDING_MAX = 16;
 const DEVICES_MAX = 1000;
 const BODY_BYTES_MAX = 2 * 1024 * 1024;
 
@@ -273,6 +278,19 @@ export const batchRoute = <Body extends z.ZodType>(operationId: string, summary:
   },
 });
 
+/** Like {@link batchRoute}, with the query parameter `confirmed`. */
+export function confirmedBatchRoute<Body extends z.ZodType>(
+  route: ReturnType<typeof batchRoute<Body>>,
+  noun: string,
+) {
+  const errorCodes = [...route.config.errorCodes, 'precondition_failed', 'not_ready'] as const;
+  return {
+    ...route,
+    config: { ...route.config, errorCodes },
+    schema: { ...route.schema, querystring: confirmedQuery(noun) },
+  };
+}
+
 export function requireLogins({ hub }: AdminTarget): DeviceLogins {
   const { deviceLogins } = hub.users;
   if (deviceLogins !== undefined) return deviceLogins;
@@ -439,13 +457,27 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
   });
 
   server.post('/api/v1/device-logins::remove', {
-    ...batchRoute(
-      'removeDevices',
-      'Delete the users of devices, and block their names for every kind of login.',
-      removalSchema,
+    ...confirmedBatchRoute(
+      batchRoute(
+        'removeDevices',
+        'Delete the users of devices, and block their names for every kind of login.',
+        removalSchema,
+      ),
+      'waiting messages',
     ),
-    handler: ({ principal, body }) =>
-      withNames(body.devices, (names) => logins().remove(principal, names, body.force === true)).then(settle),
+    handler: async ({ principal, body: { devices, force = false }, query }) => {
+      const { messaging } = target;
+      // A session that cannot be read must not keep a stolen device admitted.
+      await requireConfirmed(query, async () => {
+        const counts = await mapConcurrently(
+          devices,
+          LOOKUPS_PENDING_MAX,
+          async ({ name }) => (await messaging?.devices.read(name).catch(() => undefined))?.queued ?? 0,
+        );
+        return sum(counts, (each) => each);
+      });
+      return withNames(devices, (names) => logins().remove(principal, names, force)).then(settle);
+    },
   });
 
   server.post('/api/v1/device-logins::unblock', {

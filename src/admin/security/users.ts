@@ -1,6 +1,8 @@
 // Routes that manage users and their API tokens.
+
 import * as z from 'zod';
 import type { Hub, Principal, TokenView, UserView } from '../../../protocols/port/index.ts';
+import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
@@ -164,14 +166,26 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
       userItem(requireSuccess(await hub.users.put(principal, params.name, body, 'update'))),
   });
 
+  server.get('/api/v1/users/:name/deletion-preview', {
+    config: readConfig,
+    schema: {
+      operationId: 'previewUserDeletion',
+      summary: 'List the rules that deleting a user would delete and keep.',
+      tags: ['users'],
+      params: userParams,
+      response: { 200: deletionSchema, ...errorResponses },
+    },
+    handler: ({ params }) => divideRules(hub, requireUser(params.name).name),
+  });
+
   server.delete('/api/v1/users/:name', {
-    config: changeConfig,
+    config: { role: 'admin', errorCodes: [...changeConfig.errorCodes, 'precondition_failed'] },
     schema: {
       operationId: 'deleteUser',
       summary: 'Delete a user, its tokens and its run-time allow rules, except those with `reserves`.',
       tags: ['users'],
       params: userParams,
-      querystring: z.object({
+      querystring: confirmedQuery('tokens and deleted rules').extend({
         external: booleanQuery(
           'With true, ends the connections, sessions and wills of a user of the login service, a JWT or a certificate.',
         ),
@@ -183,7 +197,12 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
         ...errorResponses,
       },
     },
-    handler: async ({ principal, params: { name }, query: { external, rules } }, reply) => {
+    handler: async ({ principal, params: { name }, query }, reply) => {
+      const { external, rules } = query;
+      await requireConfirmed(
+        query,
+        () => requireUser(name).tokens.length + divideRules(hub, name).deletedRules.length,
+      );
       const deletedRules = external ? [] : await deleteAllowRules(hub, principal, name);
       requireSuccess(
         await (external ? hub.users.removeExternal(principal, name) : hub.users.remove(principal, name)),
@@ -237,18 +256,23 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
   });
 }
 
-/**
- * Keeps a later user of this name from inheriting them. They go first, so that an interrupted request can be repeated.
- * A device keeps its rules, because its name is blocked and its removal can be undone.
- */
-async function deleteAllowRules(hub: Hub, actor: Principal, name: string): Promise<RuleItem[]> {
-  if (hub.users.get(name)?.source !== 'runtime' || hub.users.devices.added.has(name)) return [];
-  const deleted = rulesOf(hub, name).filter(
-    (rule) => rule.source === 'runtime' && rule.effect === 'allow' && !rule.reserves,
+/** A later user of this name must not inherit allow rules. A device keeps them, because its removal can be undone. */
+function divideRules(hub: Hub, name: string): UserDeletion {
+  const keepsAll = hub.users.get(name)?.source !== 'runtime' || hub.users.devices.added.has(name);
+  const { deletedRules = [], keptRules = [] } = Object.groupBy(rulesOf(hub, name), (rule) =>
+    keepsAll || rule.source !== 'runtime' || rule.effect !== 'allow' || rule.reserves
+      ? 'keptRules'
+      : 'deletedRules',
   );
-  const ids = deleted.map(({ id }) => id);
+  return { deletedRules, keptRules };
+}
+
+/** The rules go before their user, so that an interrupted request can be repeated. */
+async function deleteAllowRules(hub: Hub, actor: Principal, name: string): Promise<RuleItem[]> {
+  const { deletedRules } = divideRules(hub, name);
+  const ids = deletedRules.map(({ id }) => id);
   if (ids.length > 0) requireSuccess(await hub.rules.remove(actor, ids));
-  return deleted;
+  return deletedRules;
 }
 
 function rulesOf({ rules }: Hub, name: string): RuleItem[] {

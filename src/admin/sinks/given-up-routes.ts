@@ -1,6 +1,8 @@
 // Routes for the records that a sink gave up or dead-lettered.
+
 import * as z from 'zod';
 import type { Operation, Partition, Principal } from '../../../protocols/port/index.ts';
+import { partitionKey } from '../groups/reset-target.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -48,6 +50,23 @@ const dismissalSchema = z
     examples: [{ records: [{ topic: 'plant', partition: 0, offset: 7 }] }],
   });
 
+const redriveRequest = z.strictObject({ records: dismissal.records }).meta({
+  id: 'SinkRedriveRequest',
+  description: 'The records to send again.',
+  examples: [{ records: [{ topic: 'plant', partition: 0, offset: 7 }] }],
+});
+
+const redriveSchema = z
+  .strictObject({
+    count: count.meta({ description: 'The named records that were queued again.' }),
+    rejected: count.meta({ description: 'Those that the target has rejected again.' }),
+    waiting: count.meta({
+      description: 'Those that had not been tried after three seconds. They stay queued.',
+    }),
+  })
+  .meta({ id: 'SinkRedrive', description: 'The outcome of sending records again.' });
+export type SinkRedriven = z.output<typeof redriveSchema>;
+
 type Position = Pick<Partition, 'topic' | 'partition'>;
 
 const compare = (left: Position, right: Position): number =>
@@ -61,9 +80,9 @@ function parsePosition(text: string): Position & { readonly offset: number } {
 }
 
 /** @throws AdminError */
-function toCount(result: number | string): { count: number } {
+function requireDone<Result>(result: Result | string): Result {
   if (typeof result === 'string') throw new AdminError('not_ready', result, { hint: 'retry' });
-  return { count: result };
+  return result;
 }
 
 export function sinkGivenUpRoutes(server: HttpServer, target: AdminTarget): void {
@@ -118,7 +137,7 @@ export function sinkGivenUpRoutes(server: HttpServer, target: AdminTarget): void
     },
     handler: async ({ principal, params: { sink } }) => {
       const partitions = partitionsOf(sink, principal, 'read');
-      return toCount(await target.sinks!.dismiss(sink, partitions));
+      return { count: requireDone(await target.sinks!.dismiss(sink, partitions)) };
     },
   });
 
@@ -136,7 +155,29 @@ export function sinkGivenUpRoutes(server: HttpServer, target: AdminTarget): void
     handler: async ({ principal, params: { sink }, body }) => {
       const partitions = partitionsOf(sink, principal, 'read');
       for (const { topic } of body.records) requireAccess(hub.access, principal, 'read', 'topic', topic);
-      return toCount(await target.sinks!.dismiss(sink, partitions, body));
+      return { count: requireDone(await target.sinks!.dismiss(sink, partitions, body)) };
+    },
+  });
+
+  server.post('/api/v1/sinks/:sink/given-up::redrive', {
+    config: { role: 'operator', errorCodes: ['not_found', 'not_ready'] },
+    bodyLimit: DISMISSAL_BYTES_MAX,
+    schema: {
+      operationId: 'redriveSinkRecords',
+      summary: 'Send only the named given-up or dead-lettered records again, and report the outcome.',
+      tags,
+      params: sinkParams,
+      body: redriveRequest,
+      response: { 200: redriveSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { sink }, body }) => {
+      const logs = new Map(partitionsOf(sink, principal, 'read').map((log) => [partitionKey(log), log]));
+      const records = body.records.flatMap((record) => {
+        requireAccess(hub.access, principal, 'read', 'topic', record.topic);
+        const partition = logs.get(partitionKey(record));
+        return partition === undefined ? [] : { partition, offset: record.offset };
+      });
+      return requireDone(await target.sinks!.redriveRecords(sink, records));
     },
   });
 
@@ -155,7 +196,9 @@ export function sinkGivenUpRoutes(server: HttpServer, target: AdminTarget): void
     },
     handler: async ({ principal, params: { sink }, query }) => {
       const partitions = partitionsOf(sink, principal, 'read');
-      return toCount(await target.sinks!.redrive(sink, partitions, query.limit ?? REDRIVE_COUNT_MAX));
+      return {
+        count: requireDone(await target.sinks!.redrive(sink, partitions, query.limit ?? REDRIVE_COUNT_MAX)),
+      };
     },
   });
 }

@@ -1,13 +1,15 @@
 // Routes that list, test, pause, reset, release and delete sinks.
+
 import * as z from 'zod';
 import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
-import type { SinkPosition } from '../../../protocols/port/index.ts';
+import type { SinkHold, SinkPosition } from '../../../protocols/port/index.ts';
 import { cursorResetBody, cursorResetResult, resetCursors, selectTopics } from '../groups/cursor-reset.ts';
-import { RESET_BODY_BYTES_MAX } from '../groups/reset-target.ts';
+import { partitionKey, RESET_BODY_BYTES_MAX } from '../groups/reset-target.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
+import { requireFeature } from '../http/require-feature.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
@@ -148,9 +150,25 @@ const resetSchema = cursorResetResult.meta({
   ],
 });
 
+const holdSchema = z.strictObject({
+  topic: z.string(),
+  partition: count,
+  offset: count,
+  endOffset: count.optional().meta({ description: 'The offset after the last held record.' }),
+  records: count,
+});
+
 const releaseBody = z
-  .strictObject(resetBody.shape)
-  .omit({ to: true })
+  .strictObject({
+    ...cursorResetBody.pick({ topics: true, dryRun: true }).shape,
+    partitions: z
+      .array(holdSchema.partial({ records: true }))
+      .min(1)
+      .optional()
+      .meta({
+        description: 'Releases only these records, for example the result of a dry run.',
+      }),
+  })
   .meta({
     id: 'SinkRelease',
     description: "A request to give up a sink's held records.",
@@ -161,9 +179,7 @@ const releaseSchema = z
   .strictObject({
     name: z.string(),
     dryRun: z.boolean(),
-    partitions: z.array(
-      z.strictObject({ topic: z.string(), partition: count, offset: count, records: count }),
-    ),
+    partitions: z.array(holdSchema),
   })
   .meta({
     id: 'SinkReleaseResult',
@@ -275,6 +291,7 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     handler: async ({ principal, params: { sink: name }, body }) => {
       const result = await resetCursors(hub, principal, body, {
         read: () => selectPositions(target, name, body.topics),
+        count: (spans) => target.sinks!.count(name, spans),
         async write(positions) {
           const problem = await target.sinks!.reset(name, positions);
           if (problem !== undefined) throw new AdminError('not_ready', problem, { hint: 'retry' });
@@ -285,7 +302,8 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
   });
 
   server.post('/api/v1/sinks/:sink(^.+)::release', {
-    config: { role: 'operator', errorCodes: ['not_found', 'not_ready'] },
+    bodyLimit: RESET_BODY_BYTES_MAX,
+    config: { role: 'operator', errorCodes: ['not_found', 'conflict', 'not_ready'] },
     schema: {
       operationId: 'releaseSink',
       summary:
@@ -295,23 +313,41 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
       body: releaseBody,
       response: { 200: releaseSchema, ...errorResponses },
     },
-    handler: ({ principal, params: { sink: name }, body: { topics, dryRun = false } }) => {
+    handler: ({ principal, params: { sink: name }, body: { topics, partitions: named, dryRun = false } }) => {
       requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
       for (const topic of topics ?? []) requireAccess(hub.access, principal, 'read', 'topic', topic);
       const selected = new Set(selectPositions(target, name, topics).map(({ partition }) => partition));
-      const holds = target.sinks!.holds(name).filter(({ partition }) => selected.has(partition));
+      if (named?.some(({ endOffset }) => endOffset !== undefined))
+        requireFeature(hub, 'named-records', 'Releasing named records');
+      const ends =
+        named && new Map(named.map((row) => [partitionKey(row), row.endOffset ?? Number.POSITIVE_INFINITY]));
+      const endOf = ({ partition, endOffset }: SinkHold) =>
+        ends ? (ends.get(partitionKey(partition)) ?? 0) : endOffset;
+      const holds = target
+        .sinks!.holds(name)
+        .filter((hold) => selected.has(hold.partition) && hold.offset < endOf(hold));
       for (const { partition } of holds)
         requireAccess(hub.access, principal, 'read', 'topic', partition.topic);
       if (!dryRun)
         target.sinks!.release(
           name,
-          holds.map(({ partition }) => partition),
+          holds.map((hold) => ({ partition: hold.partition, offset: endOf(hold) })),
         );
-      const partitions = holds.map(({ partition: { topic, partition }, ...hold }) => ({
-        topic,
-        partition,
-        ...hold,
-      }));
+      const partitions = holds.map((hold) => {
+        const {
+          partition: { topic, partition },
+          offset,
+        } = hold;
+        const endOffset = Math.min(endOf(hold), hold.endOffset);
+        const records = Math.min(hold.records, endOffset - offset);
+        return {
+          topic,
+          partition,
+          offset,
+          records,
+          ...(allowsFeature(hub.cluster, 'named-records') && { endOffset }),
+        };
+      });
       return { name, dryRun, partitions };
     },
   });

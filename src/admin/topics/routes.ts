@@ -5,6 +5,7 @@ import { ownerOf } from '../../../protocols/access/owners.ts';
 import type { Hub, Principal, TopicConfigChange, TopicView } from '../../../protocols/port/index.ts';
 import { checkRejectsSetting } from '../../../protocols/writes/rejects-setting.ts';
 import { requireAccess } from '../http/access.ts';
+import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { refreshView } from '../http/nodes.ts';
@@ -180,18 +181,30 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
   server.delete('/api/v1/topics/:topic', {
     config: {
       role: 'operator',
-      errorCodes: ['internal_topic', 'not_found', 'declared', 'conflict', 'storage'],
+      errorCodes: ['internal_topic', 'not_found', 'declared', 'conflict', 'precondition_failed', 'storage'],
     },
     schema: {
       operationId: 'deleteTopic',
       summary: 'Delete a topic and its records. Its retained MQTT messages stay until they are cleared.',
       tags: ['topics'],
       params,
+      querystring: confirmedQuery('records').extend({
+        topicId: z.string().max(64).optional().meta({
+          description: 'Gives `precondition_failed` if the topic was created again, with another ID.',
+        }),
+      }),
       response: { 204: z.null().meta({ description: 'The topic was deleted.' }), ...errorResponses },
     },
     handler: async (request, reply) => {
       const name = request.params.topic;
       requireAccess(access, request.principal, 'delete', 'topic', name);
+      const { topicId } = request.query;
+      await requireConfirmed(request.query, async () => {
+        await refreshView(hub, name);
+        return topicItem(requireTopic(topics, name), topics).records;
+      });
+      if (topicId !== undefined && topicId !== requireTopic(topics, name).topicId)
+        throw new AdminError('precondition_failed', `topic "${name}" has another ID`, { field: 'topicId' });
       const error = await topics.delete(name);
       if (error !== undefined) throw topicError(error);
       reply.code(204);

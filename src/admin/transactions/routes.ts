@@ -1,11 +1,12 @@
 // Routes that list, describe and abort transactions.
+
 import * as z from 'zod';
 import type { TransactionError, TransactionView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
-import { count, errorResponses, milliseconds } from '../http/schemas.ts';
+import { count, errorResponses, integerQuery, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
 const stateSchema = z.enum([
@@ -110,11 +111,24 @@ export function transactionRoutes(server: HttpServer, target: AdminTarget): void
       summary: 'Abort the open transaction and fence its producer. Responds when the abort is complete.',
       tags: ['transactions'],
       params,
+      querystring: z.object({
+        startedAtMs: integerQuery(
+          0,
+          Number.MAX_SAFE_INTEGER,
+          'Gives `conflict` if a transaction with another start is open.',
+        ),
+      }),
       response: { 200: transactionSchema, ...errorResponses },
     },
     handler: async (request) => {
       const transactionalId = request.params.transaction;
       requireAccess(hub.access, request.principal, 'write', 'transactional-id', transactionalId);
+      const { startedAtMs } = request.query;
+      if (
+        startedAtMs !== undefined &&
+        startedAtMs !== requireTransaction(target, transactionalId).startedAtMs
+      )
+        throw new AdminError('conflict', 'this transaction has already ended, so nothing was aborted');
       const failure = await target.transactions.abort(transactionalId);
       if (failure !== undefined)
         throw new AdminError(ABORT_CODES[failure.error], failure.message, { field: 'transaction' });

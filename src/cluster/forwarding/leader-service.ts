@@ -42,6 +42,7 @@ const QUERIES: readonly LeaderQuery[] = [
   'offsetForTime',
   'offsetOfMaxTimestamp',
   'segments',
+  'previewStart',
   'positionOf',
   'deleteRecords',
 ];

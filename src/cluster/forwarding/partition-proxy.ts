@@ -12,6 +12,7 @@ import type {
   Visibility,
 } from '../../../protocols/port/index.ts';
 import type { Semaphore } from '../../../storage/base/semaphore.ts';
+import type { RetentionLimits } from '../../../storage/index.ts';
 import { BatchCursor, STAMPS_PER_MS } from '../../../storage/index.ts';
 import type { LeaderProxy, LeaderQuery, OrderHints } from '../../hub/leader-proxy.ts';
 import type { HubPartition } from '../../hub/partition.ts';
@@ -197,6 +198,10 @@ export class PartitionProxy implements LeaderProxy {
 
   segments() {
     return this.#query('segments');
+  }
+
+  previewStart(limits: RetentionLimits) {
+    return this.#query('previewStart', limits);
   }
 
   positionOf(offset: number) {

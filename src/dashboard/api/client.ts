@@ -82,11 +82,14 @@ export async function get<T>(url: string, signal: AbortSignal | null = null): Pr
   return (await request(url, { signal })).json();
 }
 
-export async function send<T>(method: string, url: string, body?: object): Promise<T> {
+/** Sends a request that changes nothing, such as a dry run. Changes go through `changes.ts`. */
+export async function query<T>(method: string, url: string, body?: object): Promise<T> {
   const headers = new Headers(body === undefined ? {} : { 'content-type': 'application/json' });
   if (session.value?.csrfToken) headers.set('x-csrf-token', session.value.csrfToken);
   const response = await request(url, { method, headers, body: body ? JSON.stringify(body) : null });
-  return response.status === 204 ? (undefined as T) : response.json();
+  return response.status === 204
+    ? (undefined as T)
+    : response.json().catch(() => Promise.reject(unreachable()));
 }
 
 const sessionLoads = { started: 0, applied: 0 };
@@ -95,7 +98,7 @@ let isSigningOut = false;
 export async function signOut(): Promise<void> {
   isSigningOut = true;
   try {
-    await send('POST', 'auth/logout');
+    await query('POST', 'auth/logout');
     await loadSession();
   } finally {
     isSigningOut = false;

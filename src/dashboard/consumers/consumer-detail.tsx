@@ -1,12 +1,14 @@
 import { useRef } from 'preact/hooks';
 import type { ConsumerItem, ConsumerDetail as Detail } from '../../admin/monitoring/consumer-routes.ts';
 import type { MqttSession } from '../../admin/mqtt/sessions.ts';
-import { path, send } from '../api/client.ts';
+import type { Commit } from '../api/changes.ts';
+import { get, path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatCount, plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Chart } from '../ui/chart.tsx';
-import { Action, Confirm } from '../ui/dialog.tsx';
+import { Confirm } from '../ui/confirm.tsx';
+import { Action } from '../ui/dialog.tsx';
 import { Badge, Card, PageHeader, Stat } from '../ui/layout.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
@@ -45,10 +47,12 @@ const COLUMNS: Column<Position>[] = [
 export function ConsumerDetail({ protocol, id }: Pick<ConsumerItem, 'protocol' | 'id'>) {
   const resource = useApi<Detail>(path`consumers/${protocol}/${id}`);
   const isGroup = protocol === 'kafka';
-  const remove = () =>
-    send('DELETE', isGroup ? path`groups/${id}` : path`mqtt/sessions/${id}`).then(() =>
-      navigate(link('consumers')),
-    );
+  async function remove(commit: Commit, detail: Detail) {
+    const limit = { confirmed: countState(detail) };
+    if (isGroup) await commit('DELETE', path`groups/${id}`, undefined, limit);
+    else await commit('DELETE', path`mqtt/sessions/${id}`, undefined, limit);
+    navigate(link('consumers'));
+  }
   return (
     <>
       <PageHeader title={id} note={<a href={link('consumers')}>← All consumers</a>}>
@@ -58,8 +62,17 @@ export function ConsumerDetail({ protocol, id }: Pick<ConsumerItem, 'protocol' |
           </a>
         )}
         {resource.data?.persistent && (
-          <Confirm label={isGroup ? 'Delete group' : 'Delete session'} onConfirm={remove}>
-            Delete <b>{id}</b> and its {describeState(resource.data)}? This cannot be undone.
+          <Confirm
+            label={isGroup ? 'Delete group' : 'Delete session'}
+            growing={isGroup ? 'offsets' : 'messages'}
+            preview={() => get<Detail>(path`consumers/${protocol}/${id}`)}
+            onConfirm={remove}
+          >
+            {(detail: Detail) => (
+              <p>
+                Delete <b>{id}</b> and its {describeState(detail)}? This cannot be undone.
+              </p>
+            )}
           </Confirm>
         )}
         {isGroup && (
@@ -107,11 +120,14 @@ function positions({ partitions, uncommittedPartitions = [] }: Detail): Position
   return [...rows.values()].sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition);
 }
 
+/** A group's committed offsets, or a session's undelivered messages. */
+function countState({ protocol, partitions, queued, lag }: Detail): number {
+  return protocol === 'kafka' ? partitions.filter(({ offset }) => offset !== null).length : (queued ?? lag);
+}
+
 function describeState(detail: Detail): string {
-  const { protocol, partitions } = detail;
-  if (protocol === 'kafka')
-    return plural(partitions.filter(({ offset }) => offset !== null).length, 'committed offset');
-  const queued = plural(detail.queued ?? detail.lag, 'undelivered message');
+  if (detail.protocol === 'kafka') return plural(countState(detail), 'committed offset');
+  const queued = plural(countState(detail), 'undelivered message');
   return `subscriptions and ${detail.queuedIsEstimate ? 'up to ' : ''}${queued}`;
 }
 

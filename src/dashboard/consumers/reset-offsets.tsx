@@ -1,5 +1,6 @@
 import type { GroupReset, OffsetChange } from '../../admin/groups/offset-routes.ts';
-import { path, send } from '../api/client.ts';
+import type { Commit } from '../api/changes.ts';
+import { path, query } from '../api/client.ts';
 import { formatCount, plural } from '../format/numbers.ts';
 import { toAddressTime } from '../format/times.ts';
 import { Input, Select, useFields } from '../ui/controls.tsx';
@@ -18,12 +19,13 @@ const COLUMNS: Column<OffsetChange>[] = [
 ];
 
 interface ResetProps {
+  /** Of a sink or bridge, or of a group's offsets. */
   url: string;
   close(): void;
 }
 
 export function ResetOffsets({ group, close }: { group: string; close(): void }) {
-  const url = path`groups/${group}/offsets:reset`;
+  const url = path`groups/${group}/offsets`;
   return <ResetForm note="Stop the group's consumers first." url={url} close={close} />;
 }
 
@@ -37,11 +39,11 @@ export function ResetCursors(props: ResetProps) {
 function ResetForm({ note, url, close }: ResetProps & { note: string }) {
   const [{ target, to, topic }, bind] = useFields({ target: 'earliest', to: '', topic: '' });
   /** Sends the previewed offsets, because a target such as `latest` may have moved since. */
-  async function apply(request: { to: string }, changes: readonly OffsetChange[]) {
+  async function apply(commit: Commit, request: { to: string }, changes: readonly OffsetChange[]) {
     const partitions = changes
       .filter(({ after }) => after !== null)
       .map((change) => ({ topic: change.topic, partition: change.partition, offset: change.after }));
-    if (partitions.length > 0) await send('POST', url, { to: request.to, partitions });
+    if (partitions.length > 0) await commit('POST', `${url}:reset`, { to: request.to, partitions });
   }
   async function preview() {
     const value = target === 'time' ? toAddressTime(to) : to;
@@ -49,7 +51,11 @@ function ResetForm({ note, url, close }: ResetProps & { note: string }) {
       to: target === 'time' || target in EXAMPLES ? `${target}:${value}` : target,
       topics: topic ? [topic] : undefined,
     };
-    const { partitions } = await send<GroupReset>('POST', url, { ...request, dryRun: true });
+    const { partitions } = await query<GroupReset>('POST', `${url}:reset`, {
+      ...request,
+      dryRun: true,
+      count: true,
+    });
     if (partitions.length === 0) throw new Error('There are no offsets to reset. Enter a topic.');
     const effect = (
       <>
@@ -60,7 +66,7 @@ function ResetForm({ note, url, close }: ResetProps & { note: string }) {
     return new Confirmation({
       label: 'Apply reset',
       effect,
-      run: () => apply(request, partitions).then(close),
+      run: (commit) => apply(commit, request, partitions).then(close),
     });
   }
   return (
@@ -79,12 +85,21 @@ function ResetForm({ note, url, close }: ResetProps & { note: string }) {
 }
 
 function summarize(changes: readonly OffsetChange[]): string {
-  const moves = changes.map(({ before, after }) => (before === null || after === null ? 0 : after - before));
-  const total = (sign: number) => moves.reduce((sum, move) => sum + Math.max(0, sign * move), 0);
+  function total(sign: number) {
+    const moves = changes.filter(
+      ({ before, after }) => before !== null && after !== null && sign * (after - before) > 0,
+    );
+    // A node of an earlier release does not count.
+    const count = moves.reduce(
+      (sum, { before, after, records }) => sum + (records ?? Math.abs(after! - before!)),
+      0,
+    );
+    return `${moves.some(({ isEstimate = true }) => isEstimate) ? 'up to ' : ''}${plural(count, 'record')}`;
+  }
   const fresh = changes.filter(({ before, after }) => before === null && after !== null).length;
   const unchanged = changes.filter(({ after }) => after === null).length;
   return [
-    `The reset skips ${plural(total(1), 'record')} and repeats ${formatCount(total(-1))}.`,
+    `The reset skips ${total(1)} and repeats ${total(-1)}.`,
     fresh > 0 ? `It also sets the first offset of ${plural(fresh, 'partition')}.` : '',
     unchanged > 0 ? `It cannot shift ${plural(unchanged, 'partition')} without an offset.` : '',
   ].join(' ');

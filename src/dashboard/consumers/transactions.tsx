@@ -1,8 +1,9 @@
 import type { TransactionDetail, TransactionItem } from '../../admin/transactions/routes.ts';
-import { get, path, send } from '../api/client.ts';
+import { path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatCount, plural } from '../format/numbers.ts';
-import { Confirm } from '../ui/dialog.tsx';
+import { withQuery } from '../state/route.ts';
+import { Confirm } from '../ui/confirm.tsx';
 import { Card } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
@@ -21,7 +22,12 @@ const COLUMNS: Column<TransactionItem>[] = [
         label="Abort"
         title="Abort transaction"
         kind="quiet"
-        onConfirm={() => abort(transactionalId, startedAtMs)}
+        onConfirm={(commit) =>
+          commit(
+            'POST',
+            withQuery(path`transactions/${transactionalId}:abort`, { startedAtMs: startedAtMs ?? undefined }),
+          )
+        }
       >
         Abort the transaction of <b>{transactionalId}</b>? Its records <Extent id={transactionalId} /> are
         discarded and its producer is fenced.
@@ -33,15 +39,6 @@ const COLUMNS: Column<TransactionItem>[] = [
 function Extent({ id }: { id: string }) {
   const { data } = useApi<TransactionDetail>(path`transactions/${id}`, 0);
   return <>{data && `in ${plural(data.partitions.length, 'partition')}`}</>;
-}
-
-/** The producer may have begun its next transaction while the dialog was open. */
-async function abort(transactionalId: string, startedAtMs: number | null): Promise<void> {
-  const url = path`transactions/${transactionalId}`;
-  const current = await get<TransactionItem>(url);
-  if (current.startedAtMs !== startedAtMs)
-    throw new Error('This transaction has already ended. Nothing was aborted.');
-  await send('POST', `${url}:abort`);
 }
 
 export function Transactions() {

@@ -1,9 +1,9 @@
 import type { DelayedMessage, DelayedSummary } from '../../admin/delayed/routes.ts';
-import { path, send } from '../api/client.ts';
+import { path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatBytes, formatCount, formatTime } from '../format/numbers.ts';
 import { previewText } from '../format/payload-preview.ts';
-import { Confirm } from '../ui/dialog.tsx';
+import { Confirm } from '../ui/confirm.tsx';
 import { Badge, Card, PageHeader, PROTOCOL_NAMES } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
@@ -23,7 +23,7 @@ const COLUMNS: Column<DelayedMessage>[] = [
       <Confirm
         label="Cancel delivery"
         kind="quiet"
-        onConfirm={() => send('DELETE', path`delayed/messages/${message.id}`)}
+        onConfirm={(commit) => commit('DELETE', path`delayed/messages/${message.id}`)}
       >
         This deletes 1 message to <b>{message.topic}</b>, due at {formatTime(message.dueMs)}, with the payload{' '}
         <code>{formatPayload(message)}</code>. It is never delivered.

@@ -1,12 +1,12 @@
 import { useState } from 'preact/hooks';
 import type { DeviceResult, DeviceResults } from '../../admin/security/device-logins.ts';
-import { send } from '../api/client.ts';
+import { type Commit, send } from '../api/changes.ts';
 import { formatBytes, plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Input, Select } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
 import { FieldError } from '../ui/errors.ts';
-import { Form } from '../ui/form.tsx';
+import { Confirmation, Form } from '../ui/form.tsx';
 import { Facts } from '../ui/layout.tsx';
 import { useHasDeviceLogins } from './logins.ts';
 
@@ -52,12 +52,17 @@ function AddForm({ onClose }: { onClose(): void }) {
     setLeftovers(undefined);
     setChoice('');
   }
-  async function add() {
+  function submit() {
     if (leftovers !== undefined && choice === '')
       throw new FieldError('leftovers', 'Choose which device gets this name.');
+    if (choice !== 'delete') return add(send);
+    const effect = <p>This deletes what the earlier device has left. It cannot be undone.</p>;
+    return new Confirmation({ label: 'Delete and add', effect, run: add });
+  }
+  async function add(commit: Commit) {
     const {
       results: [result],
-    } = await send<DeviceResults>('POST', 'device-logins:add', {
+    } = await commit<DeviceResults>('POST', 'device-logins:add', {
       devices: [{ name: name.trim() }],
       ...(choice !== '' && { leftovers: choice }),
     });
@@ -70,14 +75,13 @@ function AddForm({ onClose }: { onClose(): void }) {
   }
   if (added === undefined)
     return (
-      <Form submit="Add" kind={choice === 'delete' ? 'danger' : 'primary'} onSubmit={add} onCancel={onClose}>
+      <Form submit="Add" onSubmit={submit} onCancel={onClose}>
         <Input label="Name" name="name" required value={name} onChange={rename} />
         {leftovers && (
           <>
             <div class="notice" role="alert">
               A removed device had this name. It has left {plural(leftovers.retained, 'retained message')},{' '}
               {plural(leftovers.lastValues, 'last value')} and {plural(leftovers.rules, 'allow rule')}.
-              Starting with nothing cannot be undone.
             </div>
             <Select
               name="leftovers"

@@ -1,18 +1,23 @@
 import type { DeviceDetail } from '../../admin/mqtt/device-schemas.ts';
-import { path, send } from '../api/client.ts';
+import type { Commit } from '../api/changes.ts';
+import { path } from '../api/client.ts';
 import { plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
-import { Confirm } from '../ui/dialog.tsx';
+import { Confirm } from '../ui/confirm.tsx';
 import { CancelMessages } from './cancel-messages.tsx';
-import { formatWaiting } from './device.ts';
+import { formatWaiting, getDevice } from './device.ts';
 import { RemoveDevice } from './remove-device.tsx';
 import { SendCommand } from './send-command.tsx';
 
+const contentsOf = (device: DeviceDetail): string =>
+  `${plural(device.subscriptions.length, 'subscription')} and ${formatWaiting(device)}`;
+
 export function DeviceActions({ device }: { device: DeviceDetail }) {
-  const { clientId, connected, persistent, addedAtMs, subscriptions, will } = device;
-  const contents = `${plural(subscriptions.length, 'subscription')} and ${formatWaiting(device)}`;
-  const deleteSession = () =>
-    send('DELETE', path`mqtt/sessions/${clientId}`).then(() => navigate(link('devices')));
+  const { clientId, connected, persistent, addedAtMs, will } = device;
+  async function deleteSession(commit: Commit, { queued: confirmed }: DeviceDetail) {
+    await commit('DELETE', path`mqtt/sessions/${clientId}`, undefined, { confirmed });
+    navigate(link('devices'));
+  }
   return (
     <>
       <SendCommand clientId={clientId} />
@@ -20,20 +25,30 @@ export function DeviceActions({ device }: { device: DeviceDetail }) {
         <Confirm
           label="Disconnect"
           title="Disconnect device"
-          onConfirm={() => send('DELETE', path`mqtt/clients/${clientId}`)}
+          onConfirm={(commit) => commit('DELETE', path`mqtt/clients/${clientId}`)}
         >
-          This closes the connection of <b>{clientId}</b>, which may reconnect. Its session, with {contents},{' '}
-          {persistent ? 'is kept' : 'ends'}.{will && ` Its will is published to ${will.topic}.`}
+          This closes the connection of <b>{clientId}</b>, which may reconnect. Its session, with{' '}
+          {contentsOf(device)}, {persistent ? 'is kept' : 'ends'}.
+          {will && ` Its will is published to ${will.topic}.`}
         </Confirm>
       )}
-      {persistent && <CancelMessages device={device} />}
+      {persistent && <CancelMessages clientId={clientId} />}
       {persistent && (
-        <Confirm label="Delete session" onConfirm={deleteSession}>
-          This deletes {contents} of <b>{clientId}</b>
-          {connected && ', and disconnects it'}. It cannot be undone.
+        <Confirm
+          label="Delete session"
+          growing="messages"
+          preview={() => getDevice(clientId)}
+          onConfirm={deleteSession}
+        >
+          {(current: DeviceDetail) => (
+            <p>
+              This deletes {contentsOf(current)} of <b>{clientId}</b>
+              {current.connected && ', and disconnects it'}. It cannot be undone.
+            </p>
+          )}
         </Confirm>
       )}
-      {addedAtMs !== undefined && <RemoveDevice device={device} />}
+      {addedAtMs !== undefined && <RemoveDevice name={clientId} />}
     </>
   );
 }

@@ -1,6 +1,7 @@
 // The wording of a device's state on screen.
 
-import type { DeviceConnection, DeviceItem } from '../../admin/mqtt/device-schemas.ts';
+import type { DeviceConnection, DeviceDetail, DeviceItem } from '../../admin/mqtt/device-schemas.ts';
+import { get, path } from '../api/client.ts';
 import { plural } from '../format/numbers.ts';
 
 export type Warning = DeviceItem['warnings'][number];
@@ -26,6 +27,8 @@ export const WARNINGS: Readonly<Record<Warning, { label: string; advice: string 
 };
 
 /** As `3 waiting messages`. */
+export const getDevice = (clientId: string) => get<DeviceDetail>(path`mqtt/devices/${clientId}`);
+
 export function formatWaiting({ queued, queuedIsEstimate }: DeviceItem): string {
   return `${queuedIsEstimate ? 'up to ' : ''}${plural(queued, 'waiting message')}`;
 }

@@ -1,49 +1,61 @@
 import { useState } from 'preact/hooks';
 import type { DeviceItem } from '../../admin/mqtt/device-schemas.ts';
 import type { DeviceResults } from '../../admin/security/device-logins.ts';
-import { send } from '../api/client.ts';
+import type { Commit } from '../api/changes.ts';
 import { link, navigate } from '../state/route.ts';
+import { ConfirmForm } from '../ui/confirm.tsx';
 import { Input } from '../ui/controls.tsx';
-import { Action } from '../ui/dialog.tsx';
+import { Action, type ActionProps } from '../ui/dialog.tsx';
 import { FieldError } from '../ui/errors.ts';
-import { Form } from '../ui/form.tsx';
-import { formatWaiting } from './device.ts';
+import { formatWaiting, getDevice } from './device.ts';
 import { useHasDeviceLogins } from './logins.ts';
 
-export function RemoveDevice({ device }: { device: DeviceItem }) {
+export function RemoveDevice({ name, ...button }: { name: string } & Partial<ActionProps>) {
   if (!useHasDeviceLogins()) return null;
-  return <Action label="Remove device">{(close) => <RemoveForm device={device} onClose={close} />}</Action>;
+  return (
+    <Action label="Remove device" title="Remove device" {...button}>
+      {(close) => <RemoveForm name={name} close={close} />}
+    </Action>
+  );
 }
 
-function RemoveForm({ device, onClose }: { device: DeviceItem; onClose(): void }) {
-  const name = device.clientId;
+function RemoveForm({ name, close }: { name: string; close(): void }) {
   const [typed, setTyped] = useState('');
-  async function remove() {
+  async function remove(commit: Commit, { queued: confirmed }: DeviceItem) {
     if (typed.trim() !== name)
       throw new FieldError('name', 'This is not the name of the device. Nothing was removed.');
-    const response = await send<DeviceResults>('POST', 'device-logins:remove', {
-      devices: [{ name }],
-    });
-    const { outcome } = response.results[0]!;
+    const body = { devices: [{ name }] };
+    const { results } = await commit<DeviceResults>('POST', 'device-logins:remove', body, { confirmed });
+    const { outcome } = results[0]!;
     if (outcome !== 'changed' && outcome !== 'unchanged')
       throw new Error(`The device was not removed: ${outcome}.`);
-    onClose();
     navigate(link('devices', { logins: 'removed' }));
   }
   return (
-    <Form submit="Remove" kind="danger" onSubmit={remove} onCancel={onClose}>
-      <p>
-        This locks <b>{name}</b> out at once, and drops {formatWaiting(device)}. Type its name to confirm.
-      </p>
-      <p>
-        If this device was added in the dashboard, <b>the removal cannot be undone</b>, because no file has
-        its password. The device would need a new one.
-      </p>
-      <Input label="Name" name="name" required value={typed} onChange={setTyped} />
-      <p class="muted">
-        Also run <code>polylog devices remove {name}</code> beside devices.csv, so that the removal can be
-        repeated after a restore.
-      </p>
-    </Form>
+    <ConfirmForm
+      submit="Remove"
+      growing="messages"
+      preview={() => getDevice(name)}
+      onConfirm={remove}
+      close={close}
+    >
+      {(device: DeviceItem) => (
+        <>
+          <p>
+            This locks <b>{name}</b> out at once, and drops {formatWaiting(device)}. Its name stays blocked.
+            Type it to confirm.
+          </p>
+          <p>
+            If this device was added in the dashboard, <b>the removal cannot be undone</b>, because no file
+            has its password. The device would need a new one.
+          </p>
+          <Input label="Name" name="name" required value={typed} onChange={setTyped} />
+          <p class="muted">
+            Also run <code>polylog devices remove {name}</code> beside devices.csv, so that the removal can be
+            repeated after a restore.
+          </p>
+        </>
+      )}
+    </ConfirmForm>
   );
 }

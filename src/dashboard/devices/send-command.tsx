@@ -1,8 +1,9 @@
-import { useMemo } from 'preact/hooks';
+import { useEffect, useRef } from 'preact/hooks';
 import { newCommandId } from '../../admin/commands/command-id.ts';
 import type { Recipients } from '../../admin/commands/group-routes.ts';
 import type { CommandStatus } from '../../admin/commands/schemas.ts';
-import { get, send } from '../api/client.ts';
+import { type Commit, type CommitOptions, send } from '../api/changes.ts';
+import { get } from '../api/client.ts';
 import { formatBytes, plural } from '../format/numbers.ts';
 import { parseQuantity } from '../format/quantities.ts';
 import { navigate, withQuery } from '../state/route.ts';
@@ -11,6 +12,19 @@ import { Action } from '../ui/dialog.tsx';
 import { Confirmation, Form } from '../ui/form.tsx';
 import { QuantityInput } from '../ui/quantity.tsx';
 import { commandLink } from './command-result.tsx';
+
+const DOUBT =
+  'The command may have been stored. If you send it again within 10 minutes, it is stored only once.';
+const UNCONFIRMED_KEY = 'polylog-unconfirmed-command';
+
+/** Keeps the ID of a command until the user has seen it stored, even across a reload, so that a repetition has the same. */
+function idOf(command: object): string {
+  const text = JSON.stringify(command);
+  const last = JSON.parse(sessionStorage.getItem(UNCONFIRMED_KEY) ?? '{}');
+  const id = last.text === text ? String(last.id) : newCommandId(Date.now());
+  sessionStorage.setItem(UNCONFIRMED_KEY, JSON.stringify({ text, id }));
+  return id;
+}
 
 /** @param clientId without it, the form asks for the target */
 export function SendCommand({ clientId }: { clientId?: string }) {
@@ -21,18 +35,25 @@ function SendForm({ clientId, onClose }: { clientId: string | undefined; onClose
   const [fields, bind] = useFields({ to: clientId ?? '', subtopic: '', expirySeconds: '', payload: '' });
   const { payload, expirySeconds: expiry } = fields;
   const address = { to: clientId ?? fields.to.trim(), subtopic: fields.subtopic.trim() || undefined };
-  // Submitting the form again after an error must not send the command twice.
-  const id = useMemo(() => newCommandId(Date.now()), [payload]);
-  async function run() {
+  const isOpen = useRef(true);
+  useEffect(
+    () => () => {
+      isOpen.current = false;
+    },
+    [],
+  );
+  async function run(commit: Commit, limit: CommitOptions = {}) {
     const expirySeconds = expiry ? Math.ceil(parseQuantity('duration', expiry) / 1000) : undefined;
-    const body = { id, ...address, payload, expirySeconds, missingMax: 0 };
-    const command = await send<CommandStatus>('POST', 'commands', body);
+    const body = { id: idOf({ ...address, payload }), ...address, payload, expirySeconds, missingMax: 0 };
+    const command = await commit<CommandStatus>('POST', 'commands', body, { doubt: DOUBT, ...limit });
+    if (!isOpen.current) return;
+    sessionStorage.removeItem(UNCONFIRMED_KEY);
     onClose();
     navigate(commandLink(command));
   }
   /** Enter in a field submits the form, perhaps before the payload was typed. */
   async function submit() {
-    if (!address.to.startsWith('@') && payload !== '') return run();
+    if (!address.to.startsWith('@') && payload !== '') return run(send);
     const { devices, mqttTopic } = await get<Recipients>(withQuery('command-recipients', address));
     const size = formatBytes(new TextEncoder().encode(payload).length);
     return new Confirmation({
@@ -44,7 +65,7 @@ function SendForm({ clientId, onClose }: { clientId: string | undefined; onClose
           that has it.
         </p>
       ),
-      run,
+      run: (commit) => run(commit, { confirmed: devices }),
     });
   }
   return (

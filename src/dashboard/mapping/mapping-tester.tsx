@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks';
 import type { Page } from '../../admin/http/paging.ts';
 import type { MappingRule, ResolvedMapping } from '../../admin/mqtt/mappings.ts';
-import { send } from '../api/client.ts';
+import { query } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { TOPIC_SOURCES } from '../records/both-forms.tsx';
 import { Checkbox, Input, Select, useFields } from '../ui/controls.tsx';
@@ -29,7 +29,7 @@ export function MappingTester() {
   const { kind, name, clientId, key, header, copied } = values;
   async function resolve() {
     const body = { [kind]: name, clientId, key: key || null, mqttTopicHeader: header || undefined, copied };
-    setResult({ values, resolved: await send('POST', 'mappings:resolve', body) });
+    setResult({ values, resolved: await query('POST', 'mappings:resolve', body) });
   }
   return (
     <Card title="Mapping tester">

@@ -1,10 +1,12 @@
 import { bridgeState } from '../../admin/forwarder-states.ts';
+import type { Page } from '../../admin/http/paging.ts';
 import type { BridgeItem } from '../../admin/mqtt/bridges.ts';
-import { path, send } from '../api/client.ts';
+import { get, path } from '../api/client.ts';
 import { ResetCursors } from '../consumers/reset-offsets.tsx';
-import { formatCount, formatQueued } from '../format/numbers.ts';
-import { link } from '../state/route.ts';
-import { Action, Confirm } from '../ui/dialog.tsx';
+import { formatCount, formatQueued, plural } from '../format/numbers.ts';
+import { link, withQuery } from '../state/route.ts';
+import { Confirm } from '../ui/confirm.tsx';
+import { Action } from '../ui/dialog.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
@@ -52,22 +54,39 @@ const COLUMNS: Column<BridgeItem>[] = [
     title: '',
     cell: ({ name, undismissed }) => (
       <>
-        {(undismissed?.hasUnknownLoss || Boolean(undismissed?.lost)) && (
-          <Confirm
-            label="Dismiss losses"
-            kind="quiet"
-            onConfirm={() => send('POST', path`mqtt/bridges/${name}:dismiss`)}
-          >
-            Stop reporting the messages that <b>{name}</b> has lost so far? Its backlog stays.
-          </Confirm>
-        )}
+        {(undismissed?.hasUnknownLoss || Boolean(undismissed?.lost)) && <DismissLosses name={name} />}
         <Action label="Reset" title={`Reset ${name}`} kind="quiet">
-          {(close) => <ResetCursors url={path`mqtt/bridges/${name}:reset`} close={close} />}
+          {(close) => <ResetCursors url={path`mqtt/bridges/${name}`} close={close} />}
         </Action>
       </>
     ),
   },
 ];
+
+function DismissLosses({ name }: { name: string }) {
+  async function countLost() {
+    const { items } = await get<Page<BridgeItem>>(withQuery('mqtt/bridges', { search: name, limit: 1000 }));
+    return items.find((bridge) => bridge.name === name)?.undismissed?.lost ?? 0;
+  }
+  return (
+    <Confirm
+      label="Dismiss losses"
+      kind="quiet"
+      growing="losses"
+      preview={countLost}
+      onConfirm={(commit, confirmed) =>
+        commit('POST', path`mqtt/bridges/${name}:dismiss`, undefined, { confirmed })
+      }
+    >
+      {(lost: number) => (
+        <p>
+          Stop reporting the {lost > 0 ? plural(lost, 'message') : 'messages'} that <b>{name}</b> has lost so
+          far? Its backlog stays.
+        </p>
+      )}
+    </Confirm>
+  );
+}
 
 export function Bridges() {
   return (

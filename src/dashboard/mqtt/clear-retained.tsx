@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks';
 import type { Page } from '../../admin/http/paging.ts';
 import type { ClearedRetained, RetainedItem } from '../../admin/mqtt/retained.ts';
-import { get, send } from '../api/client.ts';
+import { get, query } from '../api/client.ts';
 import { plural } from '../format/numbers.ts';
 import { withQuery } from '../state/route.ts';
 import { Input } from '../ui/controls.tsx';
@@ -14,14 +14,16 @@ export const CLEARING_NOTE = 'The records stay in the log, and subscribers are n
 
 export function ClearRetained({ initialFilter, close }: { initialFilter: string; close(): void }) {
   const [filter, setFilter] = useState(initialFilter);
-  const url = withQuery('mqtt/retained', { filter });
-  const countMatches = async () =>
-    (await send<ClearedRetained>('DELETE', withQuery(url, { dryRun: true }))).cleared;
   async function preview() {
-    const count = await countMatches();
+    const { cleared: count } = await query<ClearedRetained>(
+      'DELETE',
+      withQuery('mqtt/retained', { filter, dryRun: true }),
+    );
     if (count === 0)
       throw new FieldError('filter', 'No retained message that you may clear matches this filter.');
-    const { items } = await get<Page<RetainedItem>>(withQuery(url, { limit: EXAMPLES_MAX }));
+    const { items } = await get<Page<RetainedItem>>(
+      withQuery('mqtt/retained', { filter, limit: EXAMPLES_MAX }),
+    );
     return new Confirmation({
       label: `Clear ${plural(count, 'message')}`,
       effect: (
@@ -35,13 +37,9 @@ export function ClearRetained({ initialFilter, close }: { initialFilter: string;
           </TextBlock>
         </>
       ),
-      async run() {
-        const current = await countMatches();
-        if (current !== count)
-          throw new Error(`The filter now matches ${plural(current, 'message')}, so nothing was cleared.`);
-        await send('DELETE', url);
-        close();
-      },
+      growing: 'ones',
+      run: (commit) =>
+        commit('DELETE', withQuery('mqtt/retained', { filter }), undefined, { confirmed: count }).then(close),
     });
   }
   return (

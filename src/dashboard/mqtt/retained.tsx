@@ -2,15 +2,15 @@
 import { useState } from 'preact/hooks';
 import type { Page } from '../../admin/http/paging.ts';
 import type { RetainedItem } from '../../admin/mqtt/retained.ts';
-import { send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { checkTopicFilter } from '../format/mqtt-topics.ts';
 import { formatBytes, formatTime } from '../format/numbers.ts';
 import { previewValue } from '../format/payload.ts';
 import { ValueViewer } from '../records/value-viewer.tsx';
 import { linkWith, setParams, useParams, withQuery } from '../state/route.ts';
+import { Confirm } from '../ui/confirm.tsx';
 import { Input } from '../ui/controls.tsx';
-import { Confirm, Dialog } from '../ui/dialog.tsx';
+import { Dialog } from '../ui/dialog.tsx';
 import { Form } from '../ui/form.tsx';
 import { Card } from '../ui/layout.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
@@ -35,7 +35,9 @@ const COLUMNS: Column<RetainedItem>[] = [
         label="Clear"
         title="Clear the retained message"
         kind="quiet"
-        onConfirm={() => send('DELETE', withQuery('mqtt/retained', { filter: topic }))}
+        onConfirm={(commit) =>
+          commit('DELETE', withQuery('mqtt/retained', { filter: topic }), undefined, { confirmed: 1 })
+        }
       >
         This clears 1 retained message, that of <b>{topic}</b>. {CLEARING_NOTE}
       </Confirm>

@@ -1,10 +1,11 @@
 import type { Page } from '../../admin/http/paging.ts';
 import type { NodeClock } from '../../admin/node/clock.ts';
-import { send } from '../api/client.ts';
+import type { Commit } from '../api/changes.ts';
+import { get } from '../api/client.ts';
 import { useApi, useRole } from '../api/hooks.ts';
 import { formatSpan } from '../devices/device.ts';
 import { formatTime } from '../format/numbers.ts';
-import { Confirm } from '../ui/dialog.tsx';
+import { Confirm } from '../ui/confirm.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Empty } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
@@ -48,15 +49,26 @@ function isAcceptable({ state, unconfirmedMs }: NodeClock): boolean {
   return state === 'behind' || (state !== 'skewed' && unconfirmedMs > 0);
 }
 
-function Accept({ nodeId, systemTimeMs }: NodeClock) {
+function Accept({ nodeId }: NodeClock) {
+  async function preview() {
+    const node = (await get<Page<NodeClock>>('clock')).items.find((each) => each.nodeId === nodeId);
+    if (node === undefined) throw new Error(`Node ${nodeId} does not answer.`);
+    return node;
+  }
+  async function accept(commit: Commit, { unconfirmedMs }: NodeClock) {
+    const confirmed = Math.ceil(unconfirmedMs);
+    const { items } = await commit<Page<NodeClock>>('POST', 'clock:accept', { nodeId }, { confirmed });
+    if (!items.some((node) => node.nodeId === nodeId))
+      throw new Error(`Node ${nodeId} has not confirmed it. Check its clock again.`);
+  }
   return (
-    <Confirm
-      label="Accept"
-      title={`Accept the clock of node ${nodeId}`}
-      onConfirm={() => send('POST', 'clock:accept', { nodeId })}
-    >
-      Is it really {formatTime(systemTimeMs)}? Records, sessions and offsets that have expired by then are
-      deleted.
+    <Confirm label="Accept" title={`Accept the clock of node ${nodeId}`} preview={preview} onConfirm={accept}>
+      {({ systemTimeMs }: NodeClock) => (
+        <p>
+          Is it really {formatTime(systemTimeMs)}? Records, sessions and offsets that have expired by then are
+          deleted.
+        </p>
+      )}
     </Confirm>
   );
 }

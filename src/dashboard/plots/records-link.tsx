@@ -1,7 +1,7 @@
 // Leads from a plot to the records of the same topics and times.
 import { useEffect, useState } from 'preact/hooks';
 import type { ResolvedFilter } from '../../admin/mqtt/mappings.ts';
-import { send } from '../api/client.ts';
+import { query } from '../api/client.ts';
 import { useRole } from '../api/hooks.ts';
 import { UNPLOTTED_FILTERS } from '../records/query.ts';
 import { link, navigate, useParams } from '../state/route.ts';
@@ -63,7 +63,7 @@ function useSources({ filters, kafkaTopic }: PlotQuery): Source[] {
 
 /** The plot itself reports an invalid filter. */
 function sourcesOf(filter: string): Promise<Source[]> {
-  return send<ResolvedFilter>('POST', 'mappings:resolve', { filter }).then(
+  return query<ResolvedFilter>('POST', 'mappings:resolve', { filter }).then(
     ({ topics }) => topics.map(({ topic }) => ({ topic, mqttFilter: filter })),
     () => [],
   );

@@ -1,13 +1,19 @@
 import type { Recipients } from '../../admin/commands/group-routes.ts';
-import { ApiError, get, send } from '../api/client.ts';
+import { type Commit, send } from '../api/changes.ts';
+import { ApiError, get } from '../api/client.ts';
 import { plural } from '../format/numbers.ts';
-import { withQuery } from '../state/route.ts';
+import { type Query, withQuery } from '../state/route.ts';
 import { toSentence } from '../ui/errors.ts';
 import { Confirmation } from '../ui/form.tsx';
 
+export const DOUBT = { doubt: 'The message may have been stored. Check its topic before you send it again.' };
+
+export const describeClearing = (mqttTopic: string): string =>
+  `An empty payload deletes the retained message of ${mqttTopic}.`;
+
 interface Delivery<Reply> {
-  url: string;
-  body: object;
+  /** Sends the message with this function and these query parameters. */
+  post(commit: Commit, params: Query): Promise<Reply>;
   /** The MQTT topic, or the record's key, which may be one. */
   address: string;
   isEmpty: boolean;
@@ -21,7 +27,7 @@ export async function deliver<Reply>(delivery: Delivery<Reply>): Promise<Confirm
   const { address, isEmpty, deletion } = delivery;
   const devices = await countGroupRecipients(address);
   // Enter in a field submits the form, perhaps before the payload was typed.
-  if (!isEmpty && deletion === undefined && devices === 0) return store(delivery);
+  if (!isEmpty && deletion === undefined && devices === 0) return store(delivery, send);
   return new Confirmation({
     label: deletion === undefined ? 'Send' : 'Send and delete',
     effect: (
@@ -30,7 +36,10 @@ export async function deliver<Reply>(delivery: Delivery<Reply>): Promise<Confirm
         {devices > 0 && ` This is a command to ${plural(devices, 'device')}, and cannot be recalled.`}
       </p>
     ),
-    run: () => store(delivery),
+    async run(commit) {
+      if ((await countGroupRecipients(address)) > devices) throw new ApiError(412, 'The group has grown.');
+      return store(delivery, commit);
+    },
   });
 }
 
@@ -47,16 +56,19 @@ async function countGroupRecipients(topic: string): Promise<number> {
   }
 }
 
-async function store<Reply>({ url, body, onStored }: Delivery<Reply>): Promise<Confirmation | undefined> {
+async function store<Reply>(
+  { post, onStored }: Delivery<Reply>,
+  commit: Commit,
+): Promise<Confirmation | undefined> {
   try {
-    onStored(await send<Reply>('POST', withQuery(url, { createTopic: false }), body));
+    onStored(await post(commit, { createTopic: false }));
     return undefined;
   } catch (error) {
     if (!(error instanceof ApiError && error.status === 404 && error.field === 'topic')) throw error;
     return new Confirmation({
       label: 'Create topic and send',
       effect: <p>{toSentence(error.message)} Check the name, because sending creates it.</p>,
-      run: () => send<Reply>('POST', url, body).then(onStored),
+      run: (again) => post(again, {}).then(onStored),
     });
   }
 }

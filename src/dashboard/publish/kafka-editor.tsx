@@ -3,13 +3,17 @@ import type { Appended } from '../../admin/records/produce-route.ts';
 import { path } from '../api/client.ts';
 import type { LogRecord, Position } from '../api/types.ts';
 import { editableValue } from '../format/payload.ts';
+import { withQuery } from '../state/route.ts';
 import { Input, Select, TextArea, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { TopicInput } from '../ui/topic-input.tsx';
-import { deliver } from './deliver.tsx';
+import { DOUBT, deliver, describeClearing } from './deliver.tsx';
 import { type Pair, PairsEditor } from './pairs-editor.tsx';
 
 const ENCODINGS = { utf8: 'Text', base64: 'Base64' };
+
+const isRetainFlag = ({ name, value, valueEncoding }: Pair): boolean =>
+  name === 'mqtt.retain' && value === (valueEncoding === 'base64' ? btoa('1') : '1');
 
 function initialFields(record: LogRecord | undefined) {
   const key = record && editableValue({ value: record.key, valueEncoding: record.keyEncoding }, 'input');
@@ -48,20 +52,24 @@ export function KafkaEditor({
   );
   function produce() {
     onStored(undefined);
+    const body = {
+      // An empty field means a null key, unless the original key was empty.
+      ...(key !== '' || record?.key === '' ? { key, keyEncoding } : {}),
+      ...(isTombstone ? {} : { value, valueEncoding }),
+      partition: partition ? Number(partition) : undefined,
+      headers,
+    };
+    const address = headers.find(({ name }) => name === 'mqtt.topic')?.value ?? key;
+    const isEmpty = isTombstone || value === '';
+    const deletions = [
+      isEmpty && headers.some(isRetainFlag) && describeClearing(address || `the MQTT topic of this record`),
+      isTombstone && `In a compacted topic, a tombstone deletes every record with the key "${key}".`,
+    ];
     return deliver<Appended>({
-      url: path`topics/${topic}/records`,
-      body: {
-        // An empty field means a null key, unless the original key was empty.
-        ...(key !== '' || record?.key === '' ? { key, keyEncoding } : {}),
-        ...(isTombstone ? {} : { value, valueEncoding }),
-        partition: partition ? Number(partition) : undefined,
-        headers,
-      },
-      address: headers.find(({ name }) => name === 'mqtt.topic')?.value ?? key,
-      isEmpty: value === '',
-      deletion: isTombstone
-        ? `In a compacted topic, a tombstone deletes every record with the key "${key}".`
-        : undefined,
+      post: (commit, params) => commit('POST', withQuery(path`topics/${topic}/records`, params), body, DOUBT),
+      address,
+      isEmpty,
+      deletion: deletions.filter(Boolean).join(' ') || undefined,
       onStored: ({ records }) => onStored({ topic, ...records[0] } as Position),
     });
   }

@@ -5,10 +5,11 @@ import type { LogRecord, Position } from '../api/types.ts';
 import { checkTopicName } from '../format/mqtt-topics.ts';
 import { editableValue } from '../format/payload.ts';
 import { formatQuantity, parseQuantity } from '../format/quantities.ts';
+import { withQuery } from '../state/route.ts';
 import { Checkbox, Input, Select, TextArea, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { QuantityInput } from '../ui/quantity.tsx';
-import { deliver } from './deliver.tsx';
+import { DOUBT, deliver, describeClearing } from './deliver.tsx';
 import { type Pair, PairsEditor } from './pairs-editor.tsx';
 
 interface Props {
@@ -46,11 +47,10 @@ export function MqttEditor({ record, message, onStored }: Props) {
       payloadFormat: message?.payloadFormat,
     };
     const clears = values.retain && values.payload === '';
-    const deletion = clears ? `An empty payload deletes the retained message of ${values.topic}.` : undefined;
+    const deletion = clears ? describeClearing(values.topic) : undefined;
     onStored(undefined);
     return deliver<Published>({
-      url: 'mqtt/publish',
-      body,
+      post: (commit, params) => commit('POST', withQuery('mqtt/publish', params), body, DOUBT),
       address: values.topic,
       isEmpty: values.payload === '',
       deletion,

@@ -1,15 +1,16 @@
-import { useState } from 'preact/hooks';
-import type { QueueDetail as Queue, QueueGivenUp, QueueItem, Redriven } from '../../admin/queues/schemas.ts';
-import { path, send } from '../api/client.ts';
+import type { QueueDetail as Queue, QueueGivenUp, QueueItem } from '../../admin/queues/schemas.ts';
+import type { Commit } from '../api/changes.ts';
+import { get, path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import type { Position } from '../api/types.ts';
 import { formatAge, formatCount, formatTime, plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
-import { Confirm } from '../ui/dialog.tsx';
+import { Confirm } from '../ui/confirm.tsx';
 import { Badge, Card, Facts, PageHeader, ProtocolBadge, Stat } from '../ui/layout.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
+import { SendBack, SendOneBack } from './send-back.tsx';
 import { Dismiss, DismissRecord, givenUpRecords, lostRecords, nameOf, RecordLink } from './undelivered.tsx';
 
 type FailedRecord = NonNullable<Queue['failedRecords']>[number];
@@ -48,17 +49,31 @@ const RECORD_COLUMN: Column<Position> = {
   cell: (record) => <RecordLink record={record} />,
 };
 
-const FAILED_COLUMNS: Column<FailedRecord>[] = [
+const failedColumns = (queue: string): Column<FailedRecord>[] => [
   RECORD_COLUMN,
   { title: 'Failed attempts', class: 'number', cell: ({ attempts }) => attempts },
   { title: 'State', cell: ({ state }) => FAILED_STATES[state] },
+  {
+    title: '',
+    class: 'actions',
+    cell: (record) => record.state === 'dead-lettered' && <SendOneBack queue={queue} record={record} />,
+  },
 ];
 
-const givenUpColumns = (url: string): Column<QueueGivenUp>[] => [
+const givenUpColumns = (queue: string): Column<QueueGivenUp>[] => [
   RECORD_COLUMN,
   { title: 'Deliveries', class: 'number optional', cell: ({ deliveryCount }) => deliveryCount },
   { title: 'Cause', cell: ({ cause }) => cause },
-  { title: '', cell: (record) => <DismissRecord url={url} record={record} /> },
+  {
+    title: '',
+    class: 'actions',
+    cell: (record) => (
+      <>
+        <SendOneBack queue={queue} record={record} />
+        <DismissRecord url={path`queues/${queue}`} record={record} />
+      </>
+    ),
+  },
 ];
 
 /** Names the worst condition of a queue, if it has one. */
@@ -73,21 +88,11 @@ export function QueueBadge({ problem, deadLetters = 0, givenUp, lost = 0, waitin
 export function QueueDetail({ name }: { name: string }) {
   const url = path`queues/${name}`;
   const resource = useApi<Queue>(url);
-  const [redriven, setRedriven] = useState<Redriven>();
   const { deadLetterTopic, deadLetters = 0, deadLetterRange, givenUp = 0, lost = 0 } = resource.data ?? {};
   return (
     <>
       <PageHeader title={name} note={<a href={link('queues')}>← All queues</a>}>
-        {resource.data && (
-          <Confirm
-            label="Delete queue"
-            onConfirm={() => send('DELETE', url).then(() => navigate(link('queues')))}
-          >
-            Delete <b>{name}</b> with its progress, filter and settings? This forgets its backlog of{' '}
-            <b>{plural(resource.data.backlog, 'record')}</b>, {plural(givenUp, 'given-up record')} and{' '}
-            {plural(deadLetters, 'dead letter')}. Its topics keep their records.
-          </Confirm>
-        )}
+        {resource.data && <DeleteQueue name={name} />}
         {givenUp > 0 && (
           <Dismiss url={url} label="Dismiss given-up records" select={() => givenUpRecords(url)} />
         )}
@@ -102,33 +107,34 @@ export function QueueDetail({ name }: { name: string }) {
             })}
           />
         )}
-        {(deadLetterTopic || givenUp > 0) && (
-          <Confirm
-            label={deadLetterTopic ? 'Send dead letters back' : 'Send given-up records back'}
-            kind="primary"
-            onConfirm={() => send<Redriven>('POST', `${url}/dead-letters:redrive`).then(setRedriven)}
-          >
-            Deliver {givenUp > 0 && plural(givenUp, 'given-up record')}
-            {givenUp > 0 && deadLetterTopic && ' and '}
-            {deadLetterTopic && (
-              <>
-                the records of {plural(deadLetters, 'dead letter')} in <b>{deadLetterTopic}</b>
-              </>
-            )}{' '}
-            to this queue's members again?
-          </Confirm>
-        )}
+        {(deadLetterTopic || givenUp > 0) && <SendBack queue={resource.data!} />}
       </PageHeader>
-      {redriven && (
-        <p role="status">
-          Sent {plural(redriven.count, 'record')} back.
-          {redriven.missing > 0 && ` No longer in their topic: ${formatCount(redriven.missing)}.`}
-          {!redriven.isComplete && ' More records remain.'}
-        </p>
-      )}
       {lost > 0 && <p>Lost to retention or a limit: {plural(lost, 'unfinished record')}.</p>}
       <Loaded resource={resource}>{(queue) => <QueueState {...queue} />}</Loaded>
     </>
+  );
+}
+
+function DeleteQueue({ name }: { name: string }) {
+  async function run(commit: Commit, { backlog, givenUp, deadLetters }: Queue) {
+    await commit('DELETE', path`queues/${name}`, undefined, { confirmed: backlog + givenUp + deadLetters });
+    navigate(link('queues'));
+  }
+  return (
+    <Confirm
+      label="Delete queue"
+      growing="records"
+      preview={() => get<Queue>(path`queues/${name}`)}
+      onConfirm={run}
+    >
+      {({ backlog, givenUp, deadLetters }: Queue) => (
+        <p>
+          Delete <b>{name}</b> with its progress, filter and settings? This forgets its backlog of{' '}
+          <b>{plural(backlog, 'record')}</b>, {plural(givenUp, 'given-up record')} and{' '}
+          {plural(deadLetters, 'dead letter')}. Its topics keep their records.
+        </p>
+      )}
+    </Confirm>
   );
 }
 
@@ -184,14 +190,19 @@ function QueueState(queue: Queue) {
           title="Failed records"
           actions={<span class="muted">At most 20 unfinished and 20 dead-lettered ones</span>}
         >
-          <Table rows={failedRecords} columns={FAILED_COLUMNS} empty={null} />
+          <Table
+            rows={failedRecords}
+            columns={failedColumns(queue.name)}
+            keyOf={(record) => `${nameOf(record)} ${record.state}`}
+            empty={null}
+          />
         </Card>
       )}
       {queue.givenUp > 0 && (
         <Card title={`Given-up records (${formatCount(queue.givenUp)})`}>
           <PagedTable
             url={path`queues/${queue.name}/given-up`}
-            columns={givenUpColumns(path`queues/${queue.name}`)}
+            columns={givenUpColumns(queue.name)}
             keyOf={nameOf}
             empty={<Empty title="No records" />}
           />

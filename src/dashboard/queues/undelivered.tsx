@@ -1,22 +1,24 @@
-// The records that a queue or sink has not delivered: their links, and their dismissal.
-import { useEffect, useState } from 'preact/hooks';
+// The records that a queue or sink has not delivered: their links, their listing, and their dismissal.
+
 import type { Page } from '../../admin/http/paging.ts';
-import { get, send } from '../api/client.ts';
-import type { Resource } from '../api/hooks.ts';
+import type { Commit } from '../api/changes.ts';
+import { get } from '../api/client.ts';
 import type { Position } from '../api/types.ts';
 import { plural } from '../format/numbers.ts';
 import { recordLink } from '../records/query.ts';
 import { withQuery } from '../state/route.ts';
-import type { ButtonKind } from '../ui/controls.tsx';
-import { Action, Confirm } from '../ui/dialog.tsx';
-import { Form } from '../ui/form.tsx';
-import { Loaded } from '../ui/states.tsx';
+import { Confirm } from '../ui/confirm.tsx';
+import type { ActionProps } from '../ui/dialog.tsx';
 
 const RECORDS_PER_REQUEST = 1000;
 
 export const nameOf = ({ topic, partition, offset }: Position) => `${topic}/${partition} offset ${offset}`;
 
-const positionOf = ({ topic, partition, offset }: Position): Position => ({ topic, partition, offset });
+export const positionOf = ({ topic, partition, offset }: Position): Position => ({
+  topic,
+  partition,
+  offset,
+});
 
 export function RecordLink({ record }: { record: Position }) {
   return <a href={recordLink(record)}>{nameOf(record)}</a>;
@@ -25,7 +27,7 @@ export function RecordLink({ record }: { record: Position }) {
 /** @param url of a queue or sink */
 export function DismissRecord({ url, record }: { url: string; record: Position }) {
   return (
-    <Confirm label="Dismiss" kind="quiet" onConfirm={() => dismiss(url, { records: [positionOf(record)] })}>
+    <Confirm label="Dismiss" kind="quiet" onConfirm={(commit) => dismiss(commit, url, { records: [record] })}>
       Forget {nameOf(record)}? It stays in its topic, but cannot be sent again.
     </Confirm>
   );
@@ -44,62 +46,50 @@ export const lostRecords = (lost: number): Dismissal => ({
   lost,
 });
 
-export async function givenUpRecords(url: string): Promise<Dismissal> {
-  const records: Position[] = [];
+export async function listGivenUp<Item extends Position>(url: string): Promise<Item[]> {
+  const records: Item[] = [];
   let cursor: string | undefined;
   do {
-    const page = await get<Page<Position>>(
-      withQuery(`${url}/given-up`, { limit: RECORDS_PER_REQUEST, cursor }),
-    );
-    records.push(...page.items.map(positionOf));
+    const page = await get<Page<Item>>(withQuery(`${url}/given-up`, { limit: RECORDS_PER_REQUEST, cursor }));
+    records.push(...page.items);
     cursor = page.next ?? undefined;
   } while (cursor !== undefined);
+  return records;
+}
+
+export async function givenUpRecords(url: string): Promise<Dismissal> {
+  const records = await listGivenUp(url);
   const text = `Forget ${plural(records.length, 'given-up record')}? They stay in their topics, but cannot be sent again.`;
   return { text, records };
 }
 
-async function dismiss(url: string, { records = [], lost, deadLetters }: Omit<Dismissal, 'text'>) {
-  await send('POST', `${url}/given-up:dismiss`, {
-    records: records.slice(0, RECORDS_PER_REQUEST),
-    lost,
-    deadLetters,
-  });
-  if (records.length > RECORDS_PER_REQUEST)
-    await dismiss(url, { records: records.slice(RECORDS_PER_REQUEST) });
+/** Divides the records among requests. */
+export function inRequests(records: readonly Position[]): Position[][] {
+  return Array.from({ length: Math.ceil(records.length / RECORDS_PER_REQUEST) }, (_, index) =>
+    records.slice(index * RECORDS_PER_REQUEST, (index + 1) * RECORDS_PER_REQUEST).map(positionOf),
+  );
 }
 
-interface DismissProps {
+async function dismiss(
+  commit: Commit,
+  url: string,
+  { records = [], lost, deadLetters }: Omit<Dismissal, 'text'>,
+) {
+  const bodies =
+    records.length > 0 ? inRequests(records).map((part) => ({ records: part })) : [{ lost, deadLetters }];
+  for (const body of bodies) await commit('POST', `${url}/given-up:dismiss`, body);
+}
+
+interface DismissProps extends ActionProps {
   url: string;
-  label: string;
-  kind?: ButtonKind;
   /** Called once, when the dialog opens. Records that fail later are not dismissed. */
   select(): Dismissal | Promise<Dismissal>;
 }
 
-export function Dismiss(props: DismissProps) {
-  return <Action {...props}>{(close) => <DismissForm {...props} close={close} />}</Action>;
-}
-
-function DismissForm({ url, label, select, close }: DismissProps & { close(): void }) {
-  const [selection, setSelection] = useState<Resource<Dismissal>>({});
-  useEffect(() => {
-    Promise.resolve(select()).then(
-      (data) => setSelection({ data }),
-      (error: Error) => setSelection({ error }),
-    );
-  }, []);
+export function Dismiss({ url, select, ...button }: DismissProps) {
   return (
-    <Loaded resource={selection}>
-      {(dismissal) => (
-        <Form
-          submit={label}
-          kind="danger"
-          onCancel={close}
-          onSubmit={() => dismiss(url, dismissal).then(close)}
-        >
-          <p>{dismissal.text}</p>
-        </Form>
-      )}
-    </Loaded>
+    <Confirm {...button} preview={select} onConfirm={(commit, dismissal) => dismiss(commit, url, dismissal)}>
+      {({ text }: Dismissal) => <p>{text}</p>}
+    </Confirm>
   );
 }

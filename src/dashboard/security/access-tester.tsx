@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks';
 import type { DecisionItem } from '../../admin/security/rules.ts';
-import { send } from '../api/client.ts';
+import { query } from '../api/client.ts';
 import { Input, Select, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { Card } from '../ui/layout.tsx';
@@ -19,7 +19,7 @@ export function AccessTester() {
   const { kind, clientId, from } = values;
   async function test() {
     const body = { ...values, clientId: clientId || undefined, from: from || undefined };
-    setResult({ values, ...(await send<DecisionItem>('POST', 'access/test', body)) });
+    setResult({ values, ...(await query<DecisionItem>('POST', 'access/test', body)) });
   }
   return (
     <Card title="Access tester">

@@ -1,4 +1,4 @@
-import { loadSession, send, session, sessionEnd, signOut } from '../api/client.ts';
+import { loadSession, query, session, sessionEnd, signOut } from '../api/client.ts';
 import { link, navigate, useScreen } from '../state/route.ts';
 import { useStore } from '../state/store.ts';
 import { Input, Segmented, useFields } from '../ui/controls.tsx';
@@ -17,7 +17,7 @@ export function Login() {
   });
   const screen = useScreen();
   async function signIn() {
-    await send('POST', 'auth/login', method === 'token' ? { token } : { user, password });
+    await query('POST', 'auth/login', method === 'token' ? { token } : { user, password });
     await loadSession();
     if (session.value?.user === null)
       throw new Error('The browser did not keep the session cookie. Allow cookies for this site.');

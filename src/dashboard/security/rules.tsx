@@ -1,8 +1,10 @@
 import { useState } from 'preact/hooks';
 import type { AddedRules, RuleItem } from '../../admin/security/rules.ts';
-import { type ApiError, path, send } from '../api/client.ts';
+import { type Commit, send } from '../api/changes.ts';
+import { type ApiError, path } from '../api/client.ts';
+import { Confirm } from '../ui/confirm.tsx';
 import { Checkbox, Input, Select, useFields } from '../ui/controls.tsx';
-import { Action, Confirm } from '../ui/dialog.tsx';
+import { Action } from '../ui/dialog.tsx';
 import { FieldError } from '../ui/errors.ts';
 import { Confirmation, Form } from '../ui/form.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
@@ -30,7 +32,7 @@ const COLUMNS: Column<RuleItem>[] = [
           label="Delete"
           title="Delete rule"
           kind="quiet"
-          onConfirm={() => send('DELETE', path`access/rules/${rule.id}`)}
+          onConfirm={(commit) => commit('DELETE', path`access/rules/${rule.id}`)}
         >
           This deletes the rule <b>{describeRule(rule)}</b>, and applies to connected clients at once.{' '}
           <ConnectedClients user={rule.user} />
@@ -89,13 +91,13 @@ function RuleForm({ close }: { close(): void }) {
   function save() {
     if (operations.length === 0) throw new Error('Select at least one operation.');
     const rule = { ...values, name: kind === 'cluster' ? '*' : name, from: from || undefined };
-    async function run() {
+    async function run(commit: Commit) {
       const body = { rules: [rule], force: isForced || undefined };
-      const added = await send<AddedRules>('POST', 'access/rules', body).catch(blameField);
+      const added = await commit<AddedRules>('POST', 'access/rules', body).catch(blameField);
       if (added.warnings === undefined) close();
       else setWarnings(added.warnings);
     }
-    if (values.effect === 'allow') return run();
+    if (values.effect === 'allow') return run(send);
     const effect = (
       <p>
         The rule <b>{describeRule(rule)}</b> overrides the rules that allow this, and applies to connected

@@ -1,25 +1,25 @@
 import { useState } from 'preact/hooks';
 import type { Page } from '../../admin/http/paging.ts';
 import type { CreatedToken, TokenItem } from '../../admin/security/users.ts';
-import { path, reloadAll, send } from '../api/client.ts';
+import { send } from '../api/changes.ts';
+import { path, reloadAll } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatTime } from '../format/numbers.ts';
 import { parseQuantity } from '../format/quantities.ts';
+import { Confirm } from '../ui/confirm.tsx';
 import { Input, useFields } from '../ui/controls.tsx';
-import { Confirm } from '../ui/dialog.tsx';
 import { Form } from '../ui/form.tsx';
 import { QuantityInput } from '../ui/quantity.tsx';
 import { Loaded } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
 
 export function Tokens({ user, close }: { user: string; close(): void }) {
-  const url = path`users/${user}/tokens`;
-  const tokens = useApi<Page<TokenItem>>(url, 0);
+  const tokens = useApi<Page<TokenItem>>(path`users/${user}/tokens`, 0);
   const [{ label, expiresAtMs: lifetime }, bind] = useFields({ label: '', expiresAtMs: '' });
   const [secret, setSecret] = useState<string>();
   async function create() {
     const expiresAtMs = lifetime ? Date.now() + parseQuantity('duration', lifetime) : null;
-    setSecret((await send<CreatedToken>('POST', url, { label, expiresAtMs })).token);
+    setSecret((await send<CreatedToken>('POST', path`users/${user}/tokens`, { label, expiresAtMs })).token);
     reloadAll();
   }
   if (secret !== undefined) {
@@ -50,7 +50,7 @@ export function Tokens({ user, close }: { user: string; close(): void }) {
                     label="Revoke"
                     title="Revoke token"
                     kind="quiet"
-                    onConfirm={() => send('DELETE', url + path`/${id}`)}
+                    onConfirm={(commit) => commit('DELETE', path`users/${user}/tokens/${id}`)}
                   >
                     This revokes 1 token of <b>{user}</b>: <b>{name || id}</b>. Programs that use it lose
                     access.

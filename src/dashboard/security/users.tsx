@@ -1,12 +1,11 @@
-import type { Page } from '../../admin/http/paging.ts';
-import type { RuleItem } from '../../admin/security/rules.ts';
-import type { UserItem } from '../../admin/security/users.ts';
-import { path, send } from '../api/client.ts';
-import { useApi } from '../api/hooks.ts';
+import type { UserDeletion, UserItem } from '../../admin/security/users.ts';
+import { send } from '../api/changes.ts';
+import { get, path, session } from '../api/client.ts';
+import { RemoveDevice } from '../devices/remove-device.tsx';
 import { plural } from '../format/numbers.ts';
-import { withQuery } from '../state/route.ts';
+import { Confirm } from '../ui/confirm.tsx';
 import { Input, Select, useFields } from '../ui/controls.tsx';
-import { Action, Confirm } from '../ui/dialog.tsx';
+import { Action } from '../ui/dialog.tsx';
 import { Confirmation, Form } from '../ui/form.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
@@ -16,7 +15,6 @@ import { ConnectedClients } from './connected-clients.tsx';
 import { describeRule } from './rule-model.ts';
 import { Tokens } from './tokens.tsx';
 
-const RULES_MAX = 1000;
 const ROLES = {
   '': 'None: access rules only',
   viewer: 'Viewer: reads everything',
@@ -72,16 +70,11 @@ function UserActions({ user }: { user: UserItem }) {
           <Action label="Edit" title={`Edit ${name}`} kind="quiet">
             {(close) => <UserForm user={user} close={close} />}
           </Action>
-          <Confirm
-            label="Delete"
-            title="Delete user"
-            kind="quiet"
-            onConfirm={() => send('DELETE', path`users/${name}`)}
-          >
-            This deletes <b>{name}</b> and its {plural(user.tokens.length, 'token')}, and ends its
-            connections. <ConnectedClients user={name} />{' '}
-            {user.isDevice ? 'Its access rules remain.' : <RulesOfUser user={name} />}
-          </Confirm>
+          {user.isDevice ? (
+            <RemoveDevice name={name} label="Delete" kind="quiet" />
+          ) : (
+            <DeleteUser name={name} />
+          )}
         </>
       )}
       <Action label="Tokens" title={`API tokens of ${name}`} kind="quiet">
@@ -91,20 +84,45 @@ function UserActions({ user }: { user: UserItem }) {
   );
 }
 
-/** Says what a deletion does to the user's rules. */
-function RulesOfUser({ user }: { user: string }) {
-  const { data } = useApi<Page<RuleItem>>(withQuery('access/rules', { user, limit: RULES_MAX }), 0);
-  if (!data?.items.length) return null;
-  const kept = data.items.filter(
-    ({ source, effect, reserves }) => source === 'file' || effect === 'deny' || reserves,
-  );
+type DeletionPreview = UserItem & UserDeletion;
+
+function DeleteUser({ name }: { name: string }) {
+  const preview = async (): Promise<DeletionPreview> => ({
+    ...(await get<UserItem>(path`users/${name}`)),
+    ...(await get<UserDeletion>(path`users/${name}/deletion-preview`)),
+  });
   return (
-    <>
-      It also deletes {data.next && 'at least '}
-      {plural(data.items.length - kept.length, 'access rule')}.
-      {kept.length > 0 && ` These remain: ${kept.map(describeRule).join('; ')}.`}
-    </>
+    <Confirm
+      label="Delete"
+      title="Delete user"
+      kind="quiet"
+      preview={preview}
+      onConfirm={(commit, { tokens, deletedRules }) =>
+        commit('DELETE', path`users/${name}`, undefined, { confirmed: tokens.length + deletedRules.length })
+      }
+    >
+      {({ tokens, deletedRules, keptRules }: DeletionPreview) => (
+        <p>
+          This deletes <b>{name}</b> and its {plural(tokens.length, 'token')}, and ends its connections.{' '}
+          {name === session.value?.user && <b>This is your own login. </b>}
+          <ConnectedClients user={name} />
+          {deletedRules.length > 0 && ` It also deletes ${plural(deletedRules.length, 'access rule')}.`}
+          {keptRules.length > 0 && ` These remain: ${keptRules.map(describeRule).join('; ')}.`}
+        </p>
+      )}
+    </Confirm>
   );
+}
+
+/** Undefined if the role stays. */
+function describeRoleChange({ name, role: before, isDevice }: UserItem, role: string): string | undefined {
+  if (role === (before ?? '')) return undefined;
+  const change = `The role of ${name} changes from ${before ?? 'none'} to ${role || 'none'}.`;
+  if (name === session.value?.user)
+    return `${change} This is your own login: you lose access to this page, and only another admin can undo it.`;
+  return isDevice && role !== ''
+    ? `${change} This is a device: anyone who has it, or its password, gets this role over the whole hub.`
+    : change;
 }
 
 function UserForm({ user, close }: { user?: UserItem; close(): void }) {
@@ -116,14 +134,25 @@ function UserForm({ user, close }: { user?: UserItem; close(): void }) {
   const change = { role: role || null, password: password || undefined };
   function save() {
     if (user === undefined) return send('POST', 'users', { name, ...change }).then(close);
-    const run = () => send('PATCH', path`users/${name}`, change).then(close);
-    if (password === '') return run();
-    const effect = (
-      <p>
-        Programs that use the old password of <b>{name}</b> lose access. <ConnectedClients user={name} />
-      </p>
-    );
-    return new Confirmation({ label: 'Change password', effect, run });
+    const roleChange = describeRoleChange(user, role);
+    if (password === '' && roleChange === undefined) return close();
+    // An unchanged role is not sent, because someone else may have changed it meanwhile.
+    const body = roleChange ? change : { password };
+    return new Confirmation({
+      label: roleChange ? 'Change role' : 'Change password',
+      effect: (
+        <p>
+          {roleChange}{' '}
+          {password !== '' && (
+            <>
+              Programs that use the old password of <b>{name}</b> lose access.{' '}
+            </>
+          )}
+          <ConnectedClients user={name} />
+        </p>
+      ),
+      run: (commit) => commit('PATCH', path`users/${name}`, body).then(close),
+    });
   }
   return (
     <Form submit="Save" onSubmit={save} onCancel={close}>

@@ -9,6 +9,7 @@ import { ApiReference } from '../reference/api-reference.tsx';
 import { Login, SessionEnd } from '../security/login.tsx';
 import { link, useScreen } from '../state/route.ts';
 import { useStore } from '../state/store.ts';
+import { AbandonedChange } from '../ui/abandoned.tsx';
 import { Failure, Loading } from '../ui/states.tsx';
 import { OutageNotice } from './outage-notice.tsx';
 import { useScreens } from './screens.ts';
@@ -48,6 +49,7 @@ function Shell() {
       <Sidebar current={id} />
       <main tabIndex={-1} class={isDown ? 'stale' : ''}>
         <OutageNotice />
+        <AbandonedChange />
         <SessionEnd />
         {isViewer && <DemoNotice />}
         <UnavailableNodes />

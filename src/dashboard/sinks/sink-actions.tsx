@@ -1,11 +1,8 @@
 import { useState } from 'preact/hooks';
 import type { SinkTest, TriedRecord } from '../../admin/sinks/routes.ts';
-import { path, send } from '../api/client.ts';
-import type { Position } from '../api/types.ts';
-import { nameOf, RecordLink } from '../queues/undelivered.tsx';
+import { path, query } from '../api/client.ts';
+import { nameOf } from '../queues/undelivered.tsx';
 import { Form } from '../ui/form.tsx';
-import { PagedTable } from '../ui/paged-table.tsx';
-import { Empty } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
 
 interface Props {
@@ -19,7 +16,7 @@ export function TestSink({ sink, close }: Props) {
   const [result, setResult] = useState<SinkTest>();
   async function test() {
     setResult(undefined);
-    const received = await send<SinkTest>('POST', path`sinks/${sink}:test`);
+    const received = await query<SinkTest>('POST', path`sinks/${sink}:test`);
     setResult(received);
     if (!received.ok) throw new Error(received.message);
   }
@@ -55,26 +52,5 @@ function TriedRecords({ records }: { records: TriedRecord[] }) {
           ),
       )}
     </>
-  );
-}
-
-const GIVEN_UP_COLUMNS: Column<Position & { reason: string }>[] = [
-  { title: 'Record', cell: (record) => <RecordLink record={record} /> },
-  { title: 'Reason', class: 'fill', cell: ({ reason }) => reason },
-];
-
-export function GivenUpRecords({ sink, close }: Props) {
-  return (
-    <Form
-      submit="Send again"
-      onSubmit={() => send('POST', path`sinks/${sink}:redrive`).then(close)}
-      onCancel={close}
-    >
-      <PagedTable
-        url={path`sinks/${sink}/given-up`}
-        columns={GIVEN_UP_COLUMNS}
-        empty={<Empty title="No records" />}
-      />
-    </Form>
   );
 }

@@ -1,15 +1,17 @@
 import { sinkState } from '../../admin/forwarder-states.ts';
 import type { SinkItem } from '../../admin/sinks/routes.ts';
-import { path, send } from '../api/client.ts';
+import { path } from '../api/client.ts';
 import { ResetCursors } from '../consumers/reset-offsets.tsx';
 import { formatAge, formatCount, formatTime, plural } from '../format/numbers.ts';
 import { Dismiss, givenUpRecords, lostRecords, RecordLink } from '../queues/undelivered.tsx';
-import { Action, Confirm } from '../ui/dialog.tsx';
+import { Confirm } from '../ui/confirm.tsx';
+import { Action } from '../ui/dialog.tsx';
 import { Badge, Card, PageHeader } from '../ui/layout.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
-import { GivenUpRecords, TestSink } from './sink-actions.tsx';
+import { Release, Review } from './rejected.tsx';
+import { TestSink } from './sink-actions.tsx';
 
 const TONES = {
   waiting: 'bad',
@@ -58,23 +60,13 @@ function Actions({ name, state, held = 0 }: SinkItem) {
   const url = path`sinks/${name}`;
   return (
     <>
-      {held > 0 && (
-        <Confirm
-          label="Release"
-          title={`Release ${name}`}
-          kind="quiet"
-          onConfirm={() => send('POST', `${url}:release`, {})}
-        >
-          Try {plural(held, 'held record')} once more? Those that the target rejects again go to the
-          dead-letter topic, or are given up if the sink has none.
-        </Confirm>
-      )}
+      {held > 0 && <Release sink={name} />}
       {state === 'paused' ? (
         <Confirm
           label="Resume"
           title={`Resume ${name}`}
           kind="quiet"
-          onConfirm={() => send('POST', `${url}:resume`)}
+          onConfirm={(commit) => commit('POST', `${url}:resume`)}
         >
           The sink continues with the records that have waited.
         </Confirm>
@@ -83,7 +75,7 @@ function Actions({ name, state, held = 0 }: SinkItem) {
           label="Pause"
           title={`Pause ${name}`}
           kind="quiet"
-          onConfirm={() => send('POST', `${url}:pause`)}
+          onConfirm={(commit) => commit('POST', `${url}:pause`)}
         >
           The sink sends nothing until it is resumed, even after a restart. Its records wait in the log.
         </Confirm>
@@ -92,7 +84,7 @@ function Actions({ name, state, held = 0 }: SinkItem) {
         {(close) => <TestSink sink={name} close={close} />}
       </Action>
       <Action label="Reset" title={`Reset ${name}`} kind="quiet">
-        {(close) => <ResetCursors url={`${url}:reset`} close={close} />}
+        {(close) => <ResetCursors url={url} close={close} />}
       </Action>
     </>
   );
@@ -106,11 +98,7 @@ function Remedies({
 }: SinkItem) {
   const url = path`sinks/${name}`;
   const text = `Stop reporting ${plural(deadLetters, 'dead letter')}? They stay in their topic.`;
-  const review = (
-    <Action label="Review" title={`Given-up records of ${name}`} kind="quiet">
-      {(close) => <GivenUpRecords sink={name} close={close} />}
-    </Action>
-  );
+  const review = <Review sink={name} />;
   return (
     <>
       {givenUp > 0 && (

@@ -1,49 +1,73 @@
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useRef, useState } from 'preact/hooks';
 import type { ClearedRetained } from '../../admin/mqtt/retained.ts';
 import type { TopicDetail } from '../../admin/topics/views.ts';
-import { ApiError, path, send } from '../api/client.ts';
+import type { Commit } from '../api/changes.ts';
+import { ApiError, get, path, query } from '../api/client.ts';
 import { formatBytes, plural } from '../format/numbers.ts';
 import { link, navigate, withQuery } from '../state/route.ts';
+import { ConfirmForm } from '../ui/confirm.tsx';
 import { Checkbox } from '../ui/controls.tsx';
-import { Form } from '../ui/form.tsx';
+import { isLive } from './deletion.tsx';
+
+interface Preview extends TopicDetail {
+  isLive: boolean;
+  retained: number | 'unknown';
+}
 
 /** Asks before deleting a topic, and offers to clear the retained messages that would outlast it. */
-export function DeleteTopic({ detail, close }: { detail: TopicDetail; close(): void }) {
-  const { topic, topicId, records, bytes } = detail;
-  const retainedUrl = withQuery('mqtt/retained', { filter: '#', topicId });
-  const [retained, setRetained] = useState<number | 'unknown'>(0);
+export function DeleteTopic({ topic, close }: { topic: string; close(): void }) {
   const [clears, setClears] = useState(false);
-  const isDeleted = useRef(false);
-  useEffect(() => {
-    send<ClearedRetained>('DELETE', withQuery(retainedUrl, { dryRun: true })).then(
-      ({ cleared }) => setRetained(cleared),
-      // A hub without an MQTT listener serves no retained messages.
-      (error) => setRetained(error instanceof ApiError && error.status === 404 ? 0 : 'unknown'),
-    );
-  }, [retainedUrl]);
-  async function run() {
+  const deleted = useRef<Preview | undefined>(undefined);
+  async function preview(): Promise<Preview> {
+    const detail = deleted.current ?? {
+      isLive: await isLive(topic),
+      ...(await get<TopicDetail>(path`topics/${topic}`)),
+    };
+    return { ...detail, retained: await countRetained(detail.topicId) };
+  }
+  async function run(commit: Commit, shown: Preview) {
+    const { topicId, records, retained } = shown;
     // A refused deletion must clear nothing. After a failed clearing, the button repeats only that.
-    if (!isDeleted.current) await send('DELETE', path`topics/${topic}`);
-    isDeleted.current = true;
-    if (clears) await send('DELETE', retainedUrl);
+    if (!deleted.current)
+      await commit('DELETE', withQuery(path`topics/${topic}`, { topicId }), undefined, {
+        confirmed: records,
+      });
+    deleted.current = shown;
+    const limit = retained === 'unknown' ? {} : { confirmed: retained };
+    if (clears)
+      await commit('DELETE', withQuery('mqtt/retained', { filter: '#', topicId }), undefined, limit);
     navigate(link('topics'));
-    close();
   }
   return (
-    <Form submit="Delete topic" kind="danger" onCancel={close} onSubmit={run}>
-      <p>
-        Delete <b>{topic}</b> and its <b>{plural(records, 'record')}</b> ({formatBytes(bytes)})? This cannot
-        be undone.
-      </p>
-      {retained !== 0 && (
+    <ConfirmForm submit="Delete topic" growing="records" preview={preview} onConfirm={run} close={close}>
+      {({ isLive, records, bytes, retained }: Preview) => (
         <>
           <p>
-            New subscribers still receive its{' '}
-            <b>{retained === 'unknown' ? 'retained messages' : plural(retained, 'retained message')}</b>.
+            Delete <b>{topic}</b> and {isLive ? 'at least' : 'its'} <b>{plural(records, 'record')}</b> (
+            {formatBytes(bytes)})? This cannot be undone.
           </p>
-          <Checkbox label="Also clear the retained messages" value={clears} onChange={setClears} />
+          {retained !== 0 && (
+            <>
+              <p>
+                New subscribers still receive its{' '}
+                <b>{retained === 'unknown' ? 'retained messages' : plural(retained, 'retained message')}</b>.
+              </p>
+              <Checkbox label="Also clear the retained messages" value={clears} onChange={setClears} />
+            </>
+          )}
         </>
       )}
-    </Form>
+    </ConfirmForm>
+  );
+}
+
+function countRetained(topicId: string): Promise<Preview['retained']> {
+  return query<ClearedRetained>(
+    'DELETE',
+    withQuery('mqtt/retained', { filter: '#', topicId, dryRun: true }),
+  ).then(
+    ({ cleared }) => cleared,
+    // A hub without an MQTT listener serves no retained messages.
+    (error) => (error instanceof ApiError && error.status === 404 ? 0 : 'unknown'),
   );
 }

@@ -1,8 +1,10 @@
 // States which stored records a change of a topic's config would delete.
+
 import type { ComponentChildren } from 'preact';
+import type { TopicOffsets } from '../../admin/topics/offset-routes.ts';
 import type { RetentionPreview } from '../../admin/topics/retention-route.ts';
 import type { TopicDetail } from '../../admin/topics/views.ts';
-import { get } from '../api/client.ts';
+import { get, path } from '../api/client.ts';
 import { formatCount, plural } from '../format/numbers.ts';
 import { withQuery } from '../state/route.ts';
 import { formatSetting, limitOf } from './settings.ts';
@@ -12,20 +14,31 @@ type Config = Readonly<Record<string, string>>;
 const RETENTION_LIMITS = ['retention.ms', 'retention.bytes'];
 const COMPACTION_DELAYS = ['min.compaction.lag.ms', 'delete.retention.ms'];
 
+/** Whether the topic has a record of the last minute, so that a count is likely to grow. */
+export async function isLive(topic: string): Promise<boolean> {
+  const offsets = await get<TopicOffsets>(withQuery(path`topics/${topic}/offsets`, { at: '-1m' })).catch(
+    () => undefined,
+  );
+  return offsets?.partitions.some(({ at: [found] }) => found!.reason !== 'end') ?? true;
+}
+
 /** Resolves to undefined if the change puts no record at risk. */
 export async function describeDeletion(
-  topicUrl: string,
+  topic: string,
   name: string,
   value: string,
 ): Promise<ComponentChildren> {
   if (!['cleanup.policy', ...RETENTION_LIMITS, ...COMPACTION_DELAYS].includes(name)) return undefined;
-  const { config } = await get<TopicDetail>(topicUrl);
+  const { config } = await get<TopicDetail>(path`topics/${topic}`);
   const before: Config = Object.fromEntries(config.map((entry) => [entry.name, entry.value]));
   const after = { ...before, [name]: value };
   const { records, excessRecords } = await get<RetentionPreview>(
-    withQuery(`${topicUrl}/retention-preview`, {
+    withQuery(path`topics/${topic}/retention-preview`, {
       ms: limitIn(after, 'delete', 'retention.ms'),
       bytes: limitIn(after, 'delete', 'retention.bytes'),
+      sparesBacklogs:
+        name !== 'retention.ms' &&
+        config.some((entry) => entry.name === 'retention.ms' && entry.source === 'default'),
     }),
   );
   const isTightened = (policy: string, limits: string[]) =>
@@ -37,12 +50,13 @@ export async function describeDeletion(
   const expires = excessRecords > 0 || isTightened('delete', RETENTION_LIMITS);
   const compacts = isTightened('compact', COMPACTION_DELAYS);
   if (records === 0 || !(expires || compacts)) return undefined;
+  const isGrowing = await isLive(topic);
   const [age, size] = RETENTION_LIMITS.map((limit) => formatSetting(limit, after[limit] ?? ''));
   return (
     <>
       {expires && (
         <p>
-          This deletes{' '}
+          This deletes {isGrowing && 'at least '}
           <b>
             {formatCount(excessRecords)} of {plural(records, 'record')}
           </b>

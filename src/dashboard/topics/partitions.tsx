@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks';
 import type { PartitionOffsets, TopicOffsets } from '../../admin/topics/offset-routes.ts';
 import type { TopicItem } from '../../admin/topics/views.ts';
-import { path, send } from '../api/client.ts';
+import { path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatBytes, formatCount, plural } from '../format/numbers.ts';
 import { fromAddressTime, toAddressTime } from '../format/times.ts';
@@ -78,7 +78,7 @@ function AddPartitions({ topic, partitions, close }: TopicItem & { close(): void
     new Confirmation({
       label: `Add ${plural(Number(count) - partitions, 'partition')}`,
       effect: <p>Existing keys may then map to different partitions. The count cannot be reduced later.</p>,
-      run: () => send('POST', path`topics/${topic}/partitions`, { count: Number(count) }).then(close),
+      run: (commit) => commit('POST', path`topics/${topic}/partitions`, { count: Number(count) }).then(close),
     });
   return (
     <Form submit="Add" onCancel={close} onSubmit={ask}>

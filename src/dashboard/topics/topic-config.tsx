@@ -1,5 +1,6 @@
 import type { ConfigEntry } from '../../admin/topics/views.ts';
-import { send } from '../api/client.ts';
+import { type Commit, send } from '../api/changes.ts';
+import { path } from '../api/client.ts';
 import { Checkbox, useFields } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
 import { Confirmation, Form } from '../ui/form.tsx';
@@ -10,11 +11,11 @@ import { SettingInput } from './setting-input.tsx';
 import { divideSettings, formatSetting, kindOf, toConfigValue, toFieldText } from './settings.ts';
 
 export function TopicConfig({
-  url,
+  topic,
   entries,
   isEditable,
 }: {
-  url: string;
+  topic: string;
   entries: readonly ConfigEntry[];
   isEditable: boolean;
 }) {
@@ -41,7 +42,7 @@ export function TopicConfig({
           cell: (entry) =>
             isEditable && (
               <Action label="Edit" title={`Edit ${entry.name}`} kind="quiet">
-                {(close) => <EditConfig url={url} entry={entry} close={close} />}
+                {(close) => <EditConfig topic={topic} entry={entry} close={close} />}
               </Action>
             ),
         },
@@ -59,16 +60,17 @@ export function TopicConfig({
   );
 }
 
-function EditConfig({ url, entry, close }: { url: string; entry: ConfigEntry; close(): void }) {
+function EditConfig({ topic, entry, close }: { topic: string; entry: ConfigEntry; close(): void }) {
   const { name } = entry;
   const initial = toFieldText(name, entry.value);
   const [{ config: text, restores }, bind] = useFields({ config: initial, restores: false });
   async function save() {
     // An unchanged value is kept exactly, because several values read as "unlimited".
     const value = restores ? null : text === initial ? entry.value : toConfigValue(name, text);
-    const run = () => send('PATCH', url, { config: { [name]: value } }).then(close);
-    const effect = await describeDeletion(url, name, value ?? entry.default);
-    return effect ? new Confirmation({ label: 'Save and delete', effect, run }) : run();
+    const run = (commit: Commit) =>
+      commit('PATCH', path`topics/${topic}`, { config: { [name]: value } }).then(close);
+    const effect = await describeDeletion(topic, name, value ?? entry.default);
+    return effect ? new Confirmation({ label: 'Save and delete', effect, run }) : run(send);
   }
   return (
     <Form submit="Save" onCancel={close} onSubmit={save}>

@@ -20,9 +20,7 @@ export function TopicDetail({ topic }: { topic: string }) {
     <>
       <PageHeader title={topic} note={<a href={link('topics')}>← All topics</a>}>
         {isEditable && (
-          <Action label="Delete topic">
-            {(close) => <DeleteTopic detail={resource.data!} close={close} />}
-          </Action>
+          <Action label="Delete topic">{(close) => <DeleteTopic topic={topic} close={close} />}</Action>
         )}
         {resource.data?.internal === false && (
           <a class="button" href={link('schemas', { topic })}>
@@ -58,7 +56,7 @@ export function TopicDetail({ topic }: { topic: string }) {
             <Card title="Readers" actions={<ConsumerOrder />}>
               <ConsumerTable query={{ topic }} />
             </Card>
-            <TopicConfig url={url} entries={data.config} isEditable={isEditable} />
+            <TopicConfig topic={topic} entries={data.config} isEditable={isEditable} />
           </>
         )}
       </Loaded>

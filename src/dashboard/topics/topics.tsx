@@ -1,4 +1,4 @@
-import { send } from '../api/client.ts';
+import { send } from '../api/changes.ts';
 import { link, navigate, useParams } from '../state/route.ts';
 import { Input, Select, useFields } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';

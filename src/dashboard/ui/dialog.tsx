@@ -4,7 +4,6 @@ import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { reloadAll } from '../api/client.ts';
 import { useRole } from '../api/hooks.ts';
 import { Button, type ButtonKind } from './controls.tsx';
-import { Form } from './form.tsx';
 
 interface DialogProps {
   title: string;
@@ -32,7 +31,7 @@ export function Dialog({ title, wide, onClose, children }: DialogProps) {
   );
 }
 
-interface ActionProps {
+export interface ActionProps {
   label: string;
   title?: string;
   kind?: ButtonKind;
@@ -62,22 +61,5 @@ export function Action({
         </Dialog>
       )}
     </>
-  );
-}
-
-/** A destructive action that asks first. Cancel has the initial focus. */
-export function Confirm({
-  onConfirm,
-  children,
-  ...action
-}: ActionProps & { onConfirm(): Promise<unknown>; children: ComponentChildren }) {
-  return (
-    <Action {...action}>
-      {(close) => (
-        <Form submit={action.label} kind="danger" onCancel={close} onSubmit={() => onConfirm().then(close)}>
-          <p>{children}</p>
-        </Form>
-      )}
-    </Action>
   );
 }

@@ -14,8 +14,8 @@ export interface Letter {
   readonly source: { readonly partition: QueuePartition; readonly offset: number } | undefined;
 }
 
-/** Undefined unless the record is a dead letter of this queue. */
-export function parseLetter(queue: Queue, record: RecordCursor): Letter | undefined {
+/** Undefined unless the record is a dead letter of this queue that was not picked. */
+export function parseLetter(queue: Queue, log: Partition, record: RecordCursor): Letter | undefined {
   if (record.headerCount > DECODED_HEADERS_MAX) return undefined;
   const fields = new Map<string, string>();
   while (record.nextHeader()) {
@@ -24,7 +24,7 @@ export function parseLetter(queue: Queue, record: RecordCursor): Letter | undefi
     if (name.startsWith(HEADER_PREFIX) && itemEnd >= 0)
       fields.set(name.slice(HEADER_PREFIX.length), bytes.toString('utf8', itemStart, itemEnd));
   }
-  if (fields.get('group') !== queue.name) return undefined;
+  if (fields.get('group') !== queue.name || pickedIn(queue, log).includes(record.offset)) return undefined;
   const { topics, clock } = queue.hub;
   const topicId = fields.get('topic.id') ?? topics.get(fields.get('topic') ?? '')?.topicId ?? '';
   const partition = queue.partitions.get(
@@ -46,10 +46,37 @@ export function positionIn(queue: Queue, log: Partition): number {
   return Math.max(queue.definition.redriven?.[partitionKey(log)] ?? 0, log.logStartOffset);
 }
 
+/** The dead letters from {@link positionIn} on that were redriven singly. */
+export function pickedIn(queue: Queue, log: Partition): readonly number[] {
+  return queue.definition.picked?.[partitionKey(log)] ?? [];
+}
+
 /** Keeps the positions in earlier dead-letter topics, which the queue may use again. */
-export function advance(queue: Queue, log: Partition, offset: number): void {
-  const kept = Object.entries(queue.definition.redriven ?? {}).filter(
-    ([key]) => queue.hub.topics.getById(parsePartitionKey(key).topicId) !== undefined,
-  );
-  queue.define({ redriven: { ...Object.fromEntries(kept), [partitionKey(log)]: offset } });
+export function advance(
+  queue: Queue,
+  log: Partition,
+  offset: number,
+  newlyPicked: readonly number[] = [],
+): void {
+  const replace = <Value>(values: Readonly<Record<string, Value>> = {}, value: Value | undefined) =>
+    Object.fromEntries(
+      Object.entries({ ...values, [partitionKey(log)]: value }).filter(
+        (entry): entry is [string, Value] =>
+          entry[1] !== undefined &&
+          queue.hub.topics.getById(parsePartitionKey(entry[0]).topicId) !== undefined,
+      ),
+    );
+  const ahead = [...pickedIn(queue, log), ...newlyPicked].filter((each) => each >= offset);
+  const picked = replace(queue.definition.picked, ahead.length > 0 ? ahead : undefined);
+  queue.define({
+    redriven: replace(queue.definition.redriven, offset),
+    picked: Object.keys(picked).length > 0 ? picked : undefined,
+  });
+  markPicked(queue);
+}
+
+/** An earlier release would send a picked dead letter back again. */
+export function markPicked({ hub, definition }: Queue): void {
+  if (definition.picked !== undefined && hub.cluster.multiNode === undefined)
+    hub.markFormat?.('picked-dead-letters');
 }

@@ -147,14 +147,14 @@ export const OPERATIONS: Operations = {
       for (const partition of queue.partitions.values()) queue.remove(partition);
       const settings = keepsSettings ? queue.definition.settings : {};
       // A queue that is created again must not send back the same dead letters. Deleting it twice forgets them too.
-      const redriven = queue.state === 'created' ? queue.definition.redriven : undefined;
-      queue.define({ exists: false, filter: undefined, redriven, settings });
+      const { redriven, picked } = queue.state === 'created' ? queue.definition : {};
+      queue.define({ exists: false, filter: undefined, redriven, picked, settings });
       dispatcher.uncover();
       return (await queue.flush()) ?? {};
     }),
 
-  redrive: ({ queue, exclusive }, { countMax }) =>
-    exclusive(async () => checkExists(queue) ?? redrive(queue, countMax)),
+  redrive: ({ queue, exclusive }, { countMax, only }) =>
+    exclusive(async () => checkExists(queue) ?? redrive(queue, countMax, only)),
 
   dismiss: ({ queue, dispatcher, exclusive }, { only }) =>
     exclusive(async () => {

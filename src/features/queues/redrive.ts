@@ -1,6 +1,6 @@
 // Makes given-up records pending again: first those that the queue remembers, then those of its dead letters.
 
-import type { Partition, QueueError, Redriven } from '../../../protocols/port/index.ts';
+import type { Partition, QueueError, QueueSelection, Redriven } from '../../../protocols/port/index.ts';
 import { advance, type Letter, parseLetter, positionIn } from './dead-letter-reads.ts';
 import { ENABLING_CONFIG } from './dead-letters.ts';
 import { queueError, UNAVAILABLE } from './errors.ts';
@@ -11,9 +11,18 @@ import type { QueuePartition } from './queue-partition.ts';
 const READ_BYTES = 1024 * 1024;
 /** Limit on the reads of one request, since other queues can share the dead-letter topic. */
 const READS_MAX = 64;
+/** Limit on the dead letters that a queue remembers as redriven ahead of earlier ones. */
+const PICKED_MAX = 1000;
 
-export async function redrive(queue: Queue, countMax: number): Promise<Redriven | QueueError> {
-  const run = new Redrive(queue, countMax);
+const nameOf = (log: Pick<Partition, 'topic' | 'partition'> | undefined, offset: number): string =>
+  `${log?.topic}/${log?.partition}/${offset}`;
+
+export async function redrive(
+  queue: Queue,
+  countMax: number,
+  only?: QueueSelection,
+): Promise<Redriven | QueueError> {
+  const run = new Redrive(queue, countMax, only);
   const failure = (await run.sendRemembered()) ?? (await run.sendDeadLetters());
   const unstored = await queue.flush();
   for (const partition of queue.partitions.values()) {
@@ -32,8 +41,12 @@ class Redrive {
   readonly #countMax: number;
   /** A crash can repeat a dead letter, and a worker can finish its record before this call reads the repetition. */
   readonly #sent = new Set<string>();
+  readonly #only: QueueSelection | undefined;
+  readonly #named: ReadonlySet<string> | undefined;
 
-  constructor(queue: Queue, countMax: number) {
+  constructor(queue: Queue, countMax: number, only: QueueSelection | undefined) {
+    this.#only = only;
+    this.#named = only && new Set(only.records.map((record) => nameOf(record, record.offset)));
     this.#queue = queue;
     this.#countMax = countMax;
   }
@@ -45,11 +58,12 @@ class Redrive {
       const { givenUp, lanes } = partition.deliveries;
       if (givenUp.size === 0) continue;
       const room = Math.min(lanes[0]!.capacity(queue.settings.spanMax), this.#countMax - this.result.count);
-      const offsets = givenUp
+      const wanted = givenUp
         .list()
-        .slice(0, Math.max(0, room))
-        .map(({ offset }) => offset);
-      if (offsets.length < givenUp.size) this.result.isComplete = false;
+        .filter(({ offset }) => this.#named?.has(nameOf(partition.log, offset)) ?? true);
+      if (wanted.length === 0) continue;
+      const offsets = wanted.slice(0, Math.max(0, room)).map(({ offset }) => offset);
+      if (offsets.length < wanted.length) this.result.isComplete = false;
       const present = await this.#findPresent(partition, offsets);
       if ('error' in present) failure ??= present;
       else {
@@ -67,7 +81,13 @@ class Redrive {
   async sendDeadLetters(): Promise<QueueError | undefined> {
     const { hub, settings } = this.#queue;
     const { deadLetterTopic } = settings;
-    if (deadLetterTopic === undefined) return undefined;
+    const range = this.#only?.deadLetters;
+    if (
+      deadLetterTopic === undefined ||
+      (range?.topic ?? deadLetterTopic) !== deadLetterTopic ||
+      this.#hasPickedAll
+    )
+      return undefined;
     const topic = hub.topics.get(deadLetterTopic);
     if (topic === undefined)
       return queueError(
@@ -77,31 +97,62 @@ class Redrive {
     const unanswered = await hub.cluster.multiNode?.dataPlane.refreshOffsets(topic.name);
     if (unanswered?.length) this.result.isComplete = false;
     // Records that fail again during this call are left for the next one.
-    const ends = topic.partitions.map((log) => [log, log.highWatermark] as const);
+    const ends = topic.partitions.map(
+      (log) =>
+        [
+          log,
+          Math.min(log.highWatermark, range ? (range.endOffsets[log.partition] ?? 0) : log.highWatermark),
+        ] as const,
+    );
     let reads = 0;
     for (const [log, endOffset] of ends) {
-      while (positionIn(this.#queue, log) < endOffset) {
-        const mayContinue = await this.#sendRead(log, endOffset);
-        if (typeof mayContinue !== 'boolean') return mayContinue;
-        if (!mayContinue || ++reads >= READS_MAX) break;
+      let offset = positionIn(this.#queue, log);
+      while (offset < endOffset && !this.#hasPickedAll) {
+        const read = await this.#sendRead(log, offset, endOffset);
+        if ('error' in read) return read;
+        offset = Math.max(read.nextOffset, log.logStartOffset);
+        if (!read.mayContinue || ++reads >= READS_MAX) break;
       }
-      if (positionIn(this.#queue, log) < endOffset) this.result.isComplete = false;
+      if (offset < endOffset && !this.#hasPickedAll) this.result.isComplete = false;
     }
     return undefined;
   }
 
-  /** Sends back the letters of one read. False if it stopped before their end. */
-  async #sendRead(log: Partition, endOffset: number): Promise<boolean | QueueError> {
+  /** Whether dead letters are selected by their records, and not by a range. */
+  get #picks(): boolean {
+    return this.#only !== undefined && this.#only.deadLetters === undefined;
+  }
+
+  get #hasPickedAll(): boolean {
+    return this.#picks && this.result.count + this.result.missing >= this.#named!.size;
+  }
+
+  /** Sends back the letters of one read. */
+  async #sendRead(
+    log: Partition,
+    offset: number,
+    endOffset: number,
+  ): Promise<{ nextOffset: number; mayContinue: boolean } | QueueError> {
     const queue = this.#queue;
-    const offset = positionIn(this.#queue, log);
     const letters: Letter[] = [];
     const readEnd = await visitRecords(queue.cursor, log, { offset, maxBytes: READ_BYTES }, (record) => {
       if (record.offset >= endOffset) return false;
-      const letter = parseLetter(queue, record);
-      if (letter !== undefined) letters.push(letter);
+      const letter = parseLetter(queue, log, record);
+      if (letter === undefined) return true;
+      const { source } = letter;
+      if (!this.#picks || (source && this.#named!.has(nameOf(source.partition.log, source.offset))))
+        letters.push(letter);
       return true;
     });
     if (typeof readEnd === 'string') return queueError('unavailable', `Cannot read ${log.topic}: ${readEnd}`);
+    if (
+      this.#picks &&
+      letters.length + Object.values(queue.definition.picked ?? {}).flat().length > PICKED_MAX
+    )
+      return queueError(
+        'limit',
+        `At most ${PICKED_MAX} dead letters can be sent back singly. Send back or dismiss the earlier ones.`,
+      );
     const present = new Map<QueuePartition, ReadonlySet<number>>();
     const sources = letters.flatMap(({ source }) => source ?? []);
     for (const partition of new Set(sources.map((source) => source.partition))) {
@@ -121,8 +172,11 @@ class Redrive {
       return false;
     });
     for (const partition of present.keys()) queue.markChanged(partition);
-    advance(queue, log, unsent?.offset ?? readEnd);
-    return unsent === undefined && readEnd > offset;
+    const nextOffset = unsent?.offset ?? Math.min(readEnd, endOffset);
+    const sent = letters.map((letter) => letter.offset).filter((each) => each < nextOffset);
+    if (!this.#picks) advance(queue, log, nextOffset);
+    else if (sent.length > 0) advance(queue, log, positionIn(queue, log), sent);
+    return { nextOffset, mayContinue: unsent === undefined && readEnd > offset };
   }
 
   /** False if the record must be left for a later call. */

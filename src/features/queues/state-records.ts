@@ -16,6 +16,8 @@ export interface Definition {
   readonly deadLetterPrincipal?: Principal | undefined;
   /** The next offset to redrive in each partition of its dead-letter topics, by {@link partitionKey}. */
   readonly redriven?: Readonly<Record<string, number>> | undefined;
+  /** The dead letters beyond those offsets that were redriven singly. */
+  readonly picked?: Readonly<Record<string, readonly number[]>> | undefined;
 }
 
 export interface StoredProgress {

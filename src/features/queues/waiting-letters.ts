@@ -3,7 +3,7 @@
 import type { DeadLetterRange, Partition } from '../../../protocols/port/index.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { sum } from '../../../storage/base/sum.ts';
-import { advance, type Letter, parseLetter, positionIn } from './dead-letter-reads.ts';
+import { advance, type Letter, markPicked, parseLetter, pickedIn, positionIn } from './dead-letter-reads.ts';
 import { FAILED_RECORDS_LISTED_MAX } from './limits.ts';
 import { visitRecords } from './log-reads.ts';
 import type { Queue } from './queue.ts';
@@ -13,6 +13,7 @@ const READS_PER_REFRESH_MAX = 64;
 
 interface Tally {
   readonly startOffset: number;
+  readonly pickedCount: number;
   endOffset: number;
   count: number;
   readonly first: Letter[];
@@ -24,6 +25,7 @@ export class WaitingLetters {
 
   constructor(queue: Queue) {
     this.#queue = queue;
+    markPicked(queue);
   }
 
   get count(): number {
@@ -61,8 +63,7 @@ export class WaitingLetters {
     for (const log of this.#logs.filter((log) => log.topic === topic)) {
       const endOffset = Math.min(endOffsets[log.partition] ?? 0, log.highWatermark);
       const counted = this.#tallyOf(log);
-      const tally =
-        counted.endOffset <= endOffset ? { ...counted, first: [] } : emptyTally(counted.startOffset);
+      const tally = counted.endOffset <= endOffset ? { ...counted, first: [] } : emptyTally(counted);
       while (tally.endOffset < endOffset)
         if (!(await this.#extend(tally, log, endOffset))) return `Cannot read ${topic}-${log.partition}.`;
       if (tally.count > 0) dismissed.set(log, tally);
@@ -78,7 +79,7 @@ export class WaitingLetters {
     const letters: Letter[] = [];
     const readEnd = await visitRecords(queue.cursor, log, { offset, maxBytes: READ_BYTES }, (record) => {
       if (record.offset >= endOffset) return false;
-      const letter = parseLetter(queue, record);
+      const letter = parseLetter(queue, log, record);
       if (letter !== undefined) letters.push(letter);
       return true;
     });
@@ -100,13 +101,17 @@ export class WaitingLetters {
 
   #tallyOf(log: Partition): Tally {
     const startOffset = positionIn(this.#queue, log);
-    if (this.#tallies.get(log)?.startOffset !== startOffset) this.#tallies.set(log, emptyTally(startOffset));
+    const pickedCount = pickedIn(this.#queue, log).length;
+    const tally = this.#tallies.get(log);
+    if (tally?.startOffset !== startOffset || tally.pickedCount !== pickedCount)
+      this.#tallies.set(log, emptyTally({ startOffset, pickedCount }));
     return this.#tallies.get(log)!;
   }
 }
 
-const emptyTally = (startOffset: number): Tally => ({
+const emptyTally = ({ startOffset, pickedCount }: Pick<Tally, 'startOffset' | 'pickedCount'>): Tally => ({
   startOffset,
+  pickedCount,
   endOffset: startOffset,
   count: 0,
   first: [],

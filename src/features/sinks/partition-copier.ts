@@ -10,6 +10,8 @@ import type {
   SinkHold,
   SinkLosses,
   SinkOptions,
+  Span,
+  SpanCount,
 } from '../../../protocols/port/index.ts';
 import { countOffsets } from '../../../protocols/records/lag.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
@@ -160,30 +162,45 @@ export class PartitionCopier {
 
   /** The rejected records that wait for the target to accept another. */
   get hold(): SinkHold | undefined {
-    const records = this.#sender.suspects.count;
+    const { count: records, endOffset } = this.#sender.suspects;
     if (!(this.#failure instanceof RecordsHeld) || records === 0) return undefined;
     // The cursor can still be before records that the sink does not send.
-    return { partition: this.partition, offset: Math.max(this.#failure.offset, this.#offset), records };
+    return {
+      partition: this.partition,
+      offset: Math.max(this.#failure.offset, this.#offset),
+      endOffset,
+      records,
+    };
   }
 
   get deadLetterFailure(): DeadLetterBlocked | undefined {
     return this.#failure instanceof DeadLetterBlocked ? this.#failure : undefined;
   }
 
-  /** Gives up the held records, unless the target accepts them at the next attempt. */
-  release(): void {
+  /** Gives up the held records below the offset, unless the target accepts them at the next attempt. */
+  release(endOffset: number): void {
     if (!this.#isHolding) return;
-    this.#sender.suspects.release();
+    this.#sender.suspects.release(endOffset);
     this.#wake?.();
   }
 
-  /** Makes the oldest given-up records due, and returns their number. */
-  redrive(countMax: number): number {
-    const count = this.undelivered.redrive(countMax);
-    if (count === 0) return 0;
+  /** See {@link Undelivered.redrive}. */
+  redrive(countMax: number, only?: ReadonlySet<number>): number[] {
+    const offsets = this.undelivered.redrive(countMax, only);
+    if (offsets.length === 0) return offsets;
     this.#context.onMoved(this);
     this.#wake?.();
-    return count;
+    return offsets;
+  }
+
+  stateOf(offset: number): 'waiting' | 'rejected' | 'finished' {
+    if (offset >= this.#offset || this.undelivered.isDue(offset)) return 'waiting';
+    return this.undelivered.has(offset) ? 'rejected' : 'finished';
+  }
+
+  /** See {@link RecordReader.count}. */
+  count(span: Span, deadlineMs: number): Promise<SpanCount> {
+    return this.#context.reader.count(span, deadlineMs);
   }
 
   /** Returns the numbers that it forgot, which are at most those requested. Without `records`, it forgets all. */
@@ -255,7 +272,7 @@ export class PartitionCopier {
     if (!(error instanceof RecordsHeld)) return attempts.backOff(failures);
     status.showRejection(partition, error.offset, errorText(error.rejection, options.target));
     await attempts.backOff(1);
-    if (suspects.hasEvidence || searchOffset < partition.lastStableOffset) return;
+    if (suspects.hasEvidence(error.offset) || searchOffset < partition.lastStableOffset) return;
     await attempts.backOff(failures, (wake) => {
       const subscriptions = [this.#subscribe(wake), this.#destination.onAccept(wake)];
       return () => {

@@ -7,9 +7,13 @@ import type {
   RecordCursor,
   RecordPart,
   SinkOptions,
+  Span,
+  SpanCount,
   UndecodedPart,
   ValueDecoder,
 } from '../../../protocols/port/index.ts';
+import { lagFrom } from '../../../protocols/records/lag.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { FieldExpression } from '../schemas/decoding/field-expression.ts';
 import { originsOf } from './origin.ts';
 import { type Decoding, PendingRecords, recordOf } from './pending-records.ts';
@@ -29,6 +33,7 @@ export interface RecordServices {
 }
 
 const PARTS = ['key', 'value'] as const;
+const COUNT_READ_BYTES = 64 * 1024;
 
 export class RecordReader {
   readonly #hub: Hub;
@@ -66,6 +71,30 @@ export class RecordReader {
     } finally {
       range.release?.();
     }
+  }
+
+  /** Counts the records that the sink selects. Offsets beyond the monotonic deadline, or that cannot be read, count as records. */
+  async count({ partition, offset: start, endOffset }: Span, deadlineMs: number): Promise<SpanCount> {
+    // This reader's decoders must see only the records that are sent.
+    const reader = new RecordReader(
+      this.#hub,
+      { ...this.#options, decodes: false },
+      this.#services,
+      this.#writer,
+    );
+    let offset = Math.max(start, partition.logStartOffset);
+    let records = 0;
+    while (offset < endOffset && this.#hub.clock.monotonic() < deadlineMs) {
+      const batch = await reader
+        .read(partition, offset, COUNT_READ_BYTES)
+        .then((pending) => pending?.peek(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY))
+        .catch(() => undefined);
+      if (batch === undefined) break;
+      records += batch.records.filter((record) => record.offset < endOffset).length;
+      offset = batch.nextOffset;
+      await nextSlice('sinks');
+    }
+    return { records: records + lagFrom(partition, offset, endOffset), isEstimate: offset < endOffset };
   }
 
   /** Drops the state of a deleted topic. */

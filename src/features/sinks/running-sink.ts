@@ -11,11 +11,14 @@ import type {
   SinkLosses,
   SinkOptions,
   SinkPosition,
+  SinkRedrive,
+  Span,
+  SpanCount,
   Timer,
 } from '../../../protocols/port/index.ts';
 import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
 import { sum } from '../../../storage/base/sum.ts';
-import { withDeadline } from '../../../storage/base/timeout.ts';
+import { delay, withDeadline } from '../../../storage/base/timeout.ts';
 import { Attempts } from './attempts.ts';
 import { Cancellation } from './cancellation.ts';
 import type { CursorTable } from './cursor-table.ts';
@@ -49,6 +52,10 @@ const CURSOR_STORE_MS = 500;
 const STOP_GRACE_MS = 1000;
 const GIVEN_UP_RECORDS_MAX = 200_000;
 const NOT_OWNER = 'This node cannot confirm that it still owns the sink.';
+
+const COUNT_MS_MAX = 1000;
+const OUTCOME_WAIT_MS = 3000;
+const OUTCOME_POLL_MS = 50;
 
 export class RunningSink {
   readonly options: SinkOptions;
@@ -134,8 +141,21 @@ export class RunningSink {
     return [...this.#copiers.values()].flatMap(({ copier }) => copier.deadLetterFailure ?? []);
   }
 
-  release(partitions: readonly Partition[]): void {
-    for (const partition of partitions) this.#copiers.get(partition)?.copier.release();
+  release(ends: readonly SinkPosition[]): void {
+    for (const { partition, offset } of ends) this.#copiers.get(partition)?.copier.release(offset);
+  }
+
+  async count(spans: readonly Span[]): Promise<SpanCount[]> {
+    const deadlineMs = this.#parts.hub.clock.monotonic() + COUNT_MS_MAX;
+    const counts: SpanCount[] = [];
+    for (const span of spans)
+      counts.push(
+        (await this.#copiers.get(span.partition)?.copier.count(span, deadlineMs)) ?? {
+          records: 0,
+          isEstimate: false,
+        },
+      );
+    return counts;
   }
 
   undelivered(): SinkLosses & { readonly givenUp: number; readonly due: number } {
@@ -158,9 +178,32 @@ export class RunningSink {
   async redrive(partitions: readonly Partition[], countMax: number): Promise<number> {
     let count = 0;
     for (const partition of partitions)
-      count += this.#copiers.get(partition)?.copier.redrive(countMax - count) ?? 0;
+      count += this.#copiers.get(partition)?.copier.redrive(countMax - count).length ?? 0;
     await this.#storing.run();
     return count;
+  }
+
+  /** Like {@link redrive}. Returns those of the records that had been given up. */
+  async redriveRecords(records: readonly SinkPosition[]): Promise<SinkPosition[]> {
+    const due = [...Map.groupBy(records, ({ partition }) => partition)].flatMap(([partition, named]) => {
+      const only = new Set(named.map(({ offset }) => offset));
+      const offsets = this.#copiers.get(partition)?.copier.redrive(only.size, only) ?? [];
+      return offsets.map((offset) => ({ partition, offset }));
+    });
+    await this.#storing.run();
+    return due;
+  }
+
+  async awaitOutcomes(records: readonly SinkPosition[]): Promise<SinkRedrive> {
+    const { clock } = this.#parts.hub;
+    const countIn = (state: ReturnType<PartitionCopier['stateOf']>) =>
+      records.filter(
+        ({ partition, offset }) =>
+          (this.#copiers.get(partition)?.copier.stateOf(offset) ?? 'waiting') === state,
+      ).length;
+    const endMs = clock.monotonic() + OUTCOME_WAIT_MS;
+    while (countIn('waiting') > 0 && clock.monotonic() < endMs) await delay(clock, OUTCOME_POLL_MS);
+    return { count: records.length, rejected: countIn('rejected'), waiting: countIn('waiting') };
   }
 
   /** Resolves and throws like {@link redrive}. */

@@ -11,7 +11,10 @@ import type {
   SinkHold,
   SinkOptions,
   SinkPosition,
+  SinkRedrive,
   SinkView,
+  Span,
+  SpanCount,
   Timer,
 } from '../../../protocols/port/index.ts';
 import { lagFrom } from '../../../protocols/records/lag.ts';
@@ -147,8 +150,12 @@ export class Sinks implements SinkAdmin {
     return this.#running.get(name)?.holds() ?? [];
   }
 
-  release(name: string, partitions: readonly Partition[]): void {
-    this.#running.get(name)?.release(partitions);
+  release(name: string, ends: readonly SinkPosition[]): void {
+    this.#running.get(name)?.release(ends);
+  }
+
+  async count(name: string, spans: readonly Span[]): Promise<readonly SpanCount[]> {
+    return this.#running.get(name)?.count(spans) ?? [];
   }
 
   givenUp(name: string, partition: Partition): readonly SinkGivenUpRecord[] {
@@ -157,6 +164,13 @@ export class Sinks implements SinkAdmin {
 
   redrive(name: string, partitions: readonly Partition[], countMax: number): Promise<number | string> {
     return this.#change(name, (sink) => sink.redrive(partitions, countMax));
+  }
+
+  async redriveRecords(name: string, records: readonly SinkPosition[]): Promise<SinkRedrive | string> {
+    const due = await this.#change(name, (sink) => sink.redriveRecords(records));
+    if (typeof due === 'string') return due;
+    // Other changes must not wait for the target.
+    return this.#running.get(name)?.awaitOutcomes(due) ?? NOT_RUNNING;
   }
 
   dismiss(name: string, partitions: readonly Partition[], only?: SinkDismissal): Promise<number | string> {

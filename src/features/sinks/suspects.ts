@@ -33,9 +33,9 @@ export class Suspects {
     this.#destination = destination;
   }
 
-  /** Whether the next attempt would find the records at fault. */
-  get hasEvidence(): boolean {
-    return this.#releasedOffset >= this.endOffset || this.#destination.hasAcceptedSince(this.#evidenceAfter);
+  /** Whether the next attempt would find the record at this offset at fault. */
+  hasEvidence(offset: number): boolean {
+    return offset < this.#releasedOffset || this.#destination.hasAcceptedSince(this.#evidenceAfter);
   }
 
   /** Call this before the record is sent again: an acceptance during that write proves nothing. */
@@ -44,9 +44,9 @@ export class Suspects {
     return offset < this.#releasedOffset || (offset < this.#provenOffset && this.#allowance > 0);
   }
 
-  /** Accepts the records tried so far as being at fault, without evidence. */
-  release(): void {
-    this.#releasedOffset = this.endOffset;
+  /** Accepts the records tried so far below the offset as being at fault, without evidence. */
+  release(endOffset = this.endOffset): void {
+    this.#releasedOffset = Math.max(this.#releasedOffset, Math.min(endOffset, this.endOffset));
   }
 
   /** Call this after an outage, because the target may have come back in another state. */

@@ -62,6 +62,14 @@ export class Undelivered {
     return this.#due.values().next().value;
   }
 
+  has(offset: number): boolean {
+    return this.#records.has(offset);
+  }
+
+  isDue(offset: number): boolean {
+    return this.#due.has(offset);
+  }
+
   hasDeadLetter(offset: number): boolean {
     return this.#letters.has(offset);
   }
@@ -86,13 +94,15 @@ export class Undelivered {
     if (displacesOldest) this.#records.forgetOldest();
   }
 
-  /** Makes the oldest records due, and returns their number. */
-  redrive(countMax: number): number {
-    const records = this.list().slice(0, countMax);
+  /** Makes the oldest records due, and returns their offsets. */
+  redrive(countMax: number, only?: ReadonlySet<number>): number[] {
+    const records = this.list()
+      .filter(({ offset }) => only?.has(offset) ?? true)
+      .slice(0, countMax);
     for (const record of records)
       this.#records.add({ ...record, deliveryCount: record.deliveryCount & DEAD_LETTERED });
     this.#due = this.#find(GIVEN_UP, false);
-    return records.length;
+    return records.map(({ offset }) => offset);
   }
 
   /** Ends a record, because the target has accepted it or the log lacks it. */

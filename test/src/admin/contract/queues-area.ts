@@ -57,6 +57,18 @@ export const queuesArea: Area = {
         { ...rejected(`${PATH}/hidden/given-up:dismiss`, 403, 'forbidden'), body: {} },
       ],
     },
+    [`POST ${PATH}/{queue}/given-up:redrive`]: {
+      valid: [
+        {
+          path: `${PATH}/working/given-up:redrive`,
+          body: { records: [{ topic: 'none', partition: 0, offset: 0 }] },
+        },
+      ],
+      invalid: [
+        { ...rejected(`${PATH}/none/given-up:redrive`, 404, 'not_found'), body: {} },
+        { ...rejected(`${PATH}/hidden/given-up:redrive`, 403, 'forbidden'), body: {} },
+      ],
+    },
     [`POST ${PATH}/{queue}/dead-letters:redrive`]: {
       valid: [`${PATH}/working/dead-letters:redrive`, `${PATH}/working/dead-letters:redrive?limit=1`],
       invalid: [

@@ -64,6 +64,10 @@ export const securityArea: Area = {
       valid: [{ path: `${USERS}/a%2Fb`, status: 204 }, `${USERS}/outsider?external=true&rules=true`],
       invalid: [rejected(`${USERS}/a%2Fb`, 404, 'not_found')],
     },
+    'GET /api/v1/users/{name}/deletion-preview': {
+      valid: [`${USERS}/holder/deletion-preview`],
+      invalid: [rejected(`${USERS}/nobody/deletion-preview`, 404, 'not_found', 'name')],
+    },
     'GET /api/v1/users/{name}/tokens': { valid: [`${USERS}/holder/tokens`], invalid: [] },
     'POST /api/v1/users/{name}/tokens': {
       valid: [{ path: `${USERS}/holder/tokens`, body: { label: 'ci' }, status: 201 }],

@@ -34,6 +34,10 @@ export const sinksArea: Area = {
       valid: [`${PATH}/hook/given-up`],
       invalid: [rejected(`${PATH}/none/given-up`, 404, 'not_found', 'sink')],
     },
+    [`POST ${PATH}/{sink}/given-up:redrive`]: {
+      valid: [{ path: `${PATH}/hook/given-up:redrive`, body: { records: [] } }],
+      invalid: [{ ...rejected(`${PATH}/none/given-up:redrive`, 404, 'not_found', 'sink'), body: {} }],
+    },
     [`POST ${PATH}/{sink}/given-up:dismiss`]: {
       valid: [{ path: `${PATH}/hook/given-up:dismiss`, body: { lost: 1 } }],
       invalid: [{ ...rejected(`${PATH}/none/given-up:dismiss`, 404, 'not_found', 'sink'), body: {} }],
