@@ -213,6 +213,8 @@ export interface Partition {
    * end returns no records.
    */
   read(options: ReadOptions): Promise<ReadResult>;
+  /** A synchronous {@link Partition.read} from the tail cache. Returns undefined unless this node leads and has such records. */
+  readCached?(offset: number, maxBytes: number, upTo: Visibility): RecordRange | undefined;
 
   /**
    * Continues a sequential backlog read in a worker thread: keeps the file open while `read` runs, and then checks that

@@ -8,6 +8,7 @@ import type { Partition, RecordCursor, RecordRange, Visibility } from '../../por
 import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts';
 import { EMPTY_RANGE_SCAN_BYTES, hasRecordFrom } from '../records/empty-range.ts';
 import { SPLIT_BYTES_MIN } from '../records/record-mapping.ts';
+import { STORED_RECORD_BYTES_MIN } from '../records/record-sizes.ts';
 import type { CachedRange, EncodedRangeCache, Prefetch } from './encoded-range-cache.ts';
 import { estimateEncodedSize } from './encoded-size.ts';
 import { needsRead, readableEndOffset } from './readable-end.ts';
@@ -76,6 +77,50 @@ const STORED_RATIO_MARGIN = 1.25;
 
 /** Limit on cached ranges per partition, since each is a separate chunk of the socket write. */
 const CACHED_RANGES_MAX = 32;
+
+/** The most that {@link readTails} reads. Below it, the records' size matters to no limit of the hub. */
+const TAIL_BYTES_MAX = 32 * 1024;
+
+/**
+ * Reads synchronously for a consumer that keeps up: the few unread records are all in the tail cache, so they need no
+ * memory lease or size estimate. Returns their stored size, or undefined if the caller must use {@link readItems}.
+ */
+export function readTails(fetch: FetchReadContext): number | undefined {
+  if (fetch.minBytes > 1) return undefined;
+  const bytesMax = Math.min(TAIL_BYTES_MAX, Math.floor(fetch.bytesMax * NEGLIGIBLE_SHARE));
+  let bytes = 0;
+  for (const item of fetch.items) {
+    if (!needsReading(item, fetch.upTo)) continue;
+    const itemBytes = readTail(fetch, item, Math.min(item.request.partitionMaxBytes, bytesMax - bytes));
+    if (itemBytes === undefined) {
+      fetch.items.forEach(releaseItem);
+      return undefined;
+    }
+    bytes += itemBytes;
+  }
+  fetch.heldBytes = bytes;
+  return bytes;
+}
+
+function readTail({ upTo, cursor }: FetchReadContext, item: FetchItem, bytesMax: number): number | undefined {
+  const { partition } = item;
+  let offset = item.request.fetchOffset;
+  if (partition === undefined || partition.deleted || offset < partition.logStartOffset) return undefined;
+  const endOffset = readableEndOffset(partition, upTo);
+  if (endOffset - offset > bytesMax / STORED_RECORD_BYTES_MIN) return undefined;
+  item.leaderEpoch = partition.leaderEpoch;
+  item.compactionCount = partition.compactionCount;
+  let bytes = 0;
+  do {
+    const range = partition.readCached?.(offset, bytesMax - bytes, upTo);
+    if (range === undefined) return undefined;
+    item.ranges.push(range);
+    bytes += range.end - range.start;
+    if (bytes >= bytesMax || range.nextOffset <= offset) return undefined;
+    offset = range.nextOffset;
+  } while (offset < endOffset);
+  return hasRecordFrom(cursor, item.ranges[0]!, item.request.fetchOffset) ? bytes : undefined;
+}
 
 /** Reads the items in order, up to the request's limit. Returns their estimated encoded size. */
 export async function readItems(fetch: FetchReadContext): Promise<number> {
@@ -275,14 +320,17 @@ function isAtEnd({ partition, request }: FetchItem, upTo: Visibility): boolean {
 
 /** Releases the item's buffers. Call it once the encoder has copied what it needs. */
 export function releaseItem(item: FetchItem): void {
-  for (const { ref } of item.cachedRanges) ref.release();
-  if (item.cachedRanges.length > 0) item.cachedRanges = [];
+  if (item.cachedRanges.length > 0) {
+    for (const { ref } of item.cachedRanges) ref.release();
+    item.cachedRanges = [];
+  }
   item.cachedEndOffset = item.request.fetchOffset;
   releaseRanges(item);
 }
 
 export function releaseRanges(item: FetchItem): void {
-  for (const range of item.ranges) range.release?.();
-  if (item.ranges.length > 0) item.ranges = [];
   item.emptyEndOffset = -1;
+  if (item.ranges.length === 0) return;
+  for (const range of item.ranges) range.release?.();
+  item.ranges = [];
 }

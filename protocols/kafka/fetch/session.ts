@@ -190,7 +190,7 @@ export class FetchSession {
     cached.logStartOffset = logStartOffset;
     const isDivergent = result.divergingEpoch !== undefined;
     if (hasRecords) {
-      this.#removeDue(cached);
+      if (this.#duePartitions.size > 1) this.#duePartitions.delete(cached);
       this.#duePartitions.add(cached);
     } else if (!isError && !isDivergent && partition !== undefined) this.#markIdle(cached, partition);
     return hasRecords || isError || hasChanged || isDivergent;

@@ -19,6 +19,7 @@ import {
   hasUnreadItems,
   planMemory,
   readItems,
+  readTails,
   releaseItem,
   releaseRanges,
   trimToLimit,
@@ -129,8 +130,9 @@ async function runFetch(fetch: Fetch): Promise<void> {
   let bytes = 0;
   // A consumer that keeps up goes straight to the wait.
   if (hasUnreadItems(fetch)) {
-    bytes = await readWithinBudget(fetch);
-    if (session !== undefined) addDuePartitions(fetch, session);
+    const tailBytes = holdTails(fetch);
+    bytes = tailBytes ?? (await readWithinBudget(fetch));
+    if (tailBytes === undefined && session !== undefined) addDuePartitions(fetch, session);
   }
   const { items } = fetch;
   const maxWaitMs = Math.min(request.maxWaitMs, call.kafka.settings.fetchMaxWaitMs);
@@ -159,10 +161,10 @@ async function runFetch(fetch: Fetch): Promise<void> {
     if (outcome === 'disconnected') return;
     if (hub.cluster.multiNode !== undefined) session?.markFencedDue();
     if (session !== undefined) fetch.items = createFetchItems(session.duePartitions(upTo), request, call);
-    await readWithinBudget(fetch);
+    if (holdTails(fetch) === undefined) await readWithinBudget(fetch);
   }
   if (fetch.heldBytes > UNSLICED_BYTES_MAX && fetch.items.length > 1) await encodeAhead(fetch);
-  if (call.kafka.hub.cluster.multiNode !== undefined)
+  if (call.kafka.hub.cluster.multiNode !== undefined && fetch.items.some(movesConsumer))
     await Promise.all(fetch.items.filter(movesConsumer).map(confirmLeadership));
 }
 
@@ -182,6 +184,13 @@ async function encodeAhead(fetch: Fetch): Promise<void> {
     item.cachedEndOffset = encoded.nextOffset;
     releaseRanges(item);
   }
+}
+
+/** {@link readTails}, whose records count as the connection's until the client has read them. */
+function holdTails(fetch: Fetch): number | undefined {
+  const bytes = readTails(fetch);
+  if (bytes !== undefined) fetch.call.resources.hold(bytes);
+  return bytes;
 }
 
 /** Reads under a lease of work memory. The records then count as the connection's until the client has read them. */

@@ -8,7 +8,7 @@
 // The complete requests before a client's FIN are still handled, because a producer with acks=0 does not send them again.
 
 import type { BufferPool } from '../../../storage/base/buffer-pool.ts';
-import { LazyMap } from '../../../storage/base/lazy-map.ts';
+import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
 import { defer, mayRun, thread } from '../../../storage/base/scheduler.ts';
 import { timers } from '../../../storage/base/timers.ts';
 import type { WorkKind } from '../../../storage/base/work-scheduler.ts';
@@ -117,6 +117,13 @@ interface DeferredGroup {
 
 type CancelListener = (reason: 'disconnected' | 'stopping') => void;
 
+interface CancelEntry extends LruNode<CancelEntry> {
+  /** Undefined once the entry has left its list. */
+  listener: CancelListener | undefined;
+  /** A Fetch's wait also ends with the client's input. */
+  readonly isFetch: boolean;
+}
+
 export class Connection {
   readonly #socket: ClientSocket;
   readonly #options: ConnectionOptions;
@@ -132,8 +139,8 @@ export class Connection {
   readonly #deferredCounts: { readonly api: Api; count: number }[] = [];
   /** The newest group of deferred responses. Requests that await the same promises join it. */
   #newestGroup: DeferredGroup | undefined;
-  /** The value is true for a Fetch, whose wait also ends with the client's input. */
-  readonly #cancelListeners = new LazyMap<CancelListener, boolean>();
+  /** A list, because every Fetch of a consumer that keeps up would allocate a map. */
+  readonly #cancelEntries = new LruList<CancelEntry>();
   readonly #onCancel: Call['onCancel'] = (listener) => this.#addCancelListener(listener, false);
   readonly #onFetchCancel: Call['onCancel'] = (listener) => this.#addCancelListener(listener, true);
   readonly #onRoom = (): void => this.#dispatchRequests();
@@ -280,11 +287,8 @@ export class Connection {
 
   #onInputEnded(): void {
     this.#hasInputEnded = true;
-    for (const [listener, isFetch] of this.#cancelListeners)
-      if (isFetch && this.#cancelListeners.has(listener)) {
-        this.#cancelListeners.delete(listener);
-        listener('disconnected');
-      }
+    for (const entry of [...this.#cancelEntries])
+      if (entry.isFetch) this.#takeListener(entry)?.('disconnected');
     this.#scheduleFlush();
     this.#dispatchRequests();
   }
@@ -708,14 +712,21 @@ export class Connection {
       queueMicrotask(() => listener(reason));
       return () => {};
     }
-    this.#cancelListeners.set(listener, isFetch);
-    return () => this.#cancelListeners.delete(listener);
+    const entry: CancelEntry = { listener, isFetch, older: undefined, newer: undefined };
+    this.#cancelEntries.add(entry);
+    return () => void this.#takeListener(entry);
+  }
+
+  #takeListener(entry: CancelEntry): CancelListener | undefined {
+    const { listener } = entry;
+    if (listener !== undefined) this.#cancelEntries.remove(entry);
+    entry.listener = undefined;
+    return listener;
   }
 
   #cancelWaits(reason: 'disconnected' | 'stopping'): void {
-    const listeners = [...this.#cancelListeners.keys()];
-    this.#cancelListeners.clear();
-    for (const listener of listeners) listener(reason);
+    const listeners = [...this.#cancelEntries].map((entry) => this.#takeListener(entry));
+    for (const listener of listeners) listener?.(reason);
   }
 
   #log(event: string, fields: object): void {

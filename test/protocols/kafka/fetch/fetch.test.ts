@@ -62,19 +62,54 @@ function countListeners(partition: Partition): () => number {
   return () => count;
 }
 
+test.each([10, 20_000, 40_000])(
+  'the tail cache gives the same response as a read, and is released, with values of %d bytes',
+  async (valueBytes) => {
+    const { name, client } = await topicOf(2);
+    for (const index of [0, 1, 0]) await fill(name, valueBytes, index);
+    const topics = [0, 1].map((index) => fetchOf(name, 0, { partition: index }).topics[0]!);
+    const request = () => client.request(api.fetch, 11, { ...fetchOf(name, 0, { minBytes: 1 }), topics });
+    const counts = { taken: 0, released: 0 };
+    const spies = kafka.hub.topics.get(name)!.partitions.map((partition) => {
+      const readCached = partition.readCached.bind(partition);
+      return vi.spyOn(partition, 'readCached').mockImplementation((...parameters) => {
+        const range = readCached(...parameters);
+        const release = range.release.bind(range);
+        counts.taken++;
+        range.release = () => {
+          counts.released++;
+          release();
+        };
+        return range;
+      });
+    });
+    const fromTail = await request();
+    expect(counts.taken).toBeGreaterThan(0);
+    expect(counts.released).toBe(counts.taken);
+    for (const spy of spies) spy.mockReturnValue(undefined);
+    expect(fromTail).toEqual(await request());
+    expect(fromTail.responses.map(({ partitions }) => partitions[0]!.records!.length > valueBytes)).toEqual([
+      true,
+      true,
+    ]);
+  },
+);
+
 describe('waiting', () => {
   test('ends with the first record, without reading meanwhile', async () => {
     const { name, partition, client } = await topicOf();
     const reads = vi.spyOn(partition, 'read');
+    const tailReads = vi.spyOn(partition, 'readCached');
     const listeners = countListeners(partition);
     const parked = whenCalled(partition, 'onAdvance');
     const polled = fetch(client, name, 0, { maxWaitMs: FOREVER_MS, minBytes: 1 });
     await parked;
     expect(listeners()).toBe(1);
-    expect(reads).not.toHaveBeenCalled();
+    expect(tailReads).not.toHaveBeenCalled();
     await fill(name, 10);
     expect(batchOffsets((await polled).records)).toEqual([0]);
-    expect(reads).toHaveBeenCalledTimes(1);
+    expect(tailReads).toHaveBeenCalledTimes(1);
+    expect(reads).not.toHaveBeenCalled();
     expect(listeners()).toBe(0);
   });
 
