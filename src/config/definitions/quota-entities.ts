@@ -24,23 +24,6 @@ export function matchingUsers(user: string, hasDeviceQuota: boolean): readonly s
   return user === ALL_DEVICES ? [DEFAULT_NAME] : [user, DEFAULT_NAME];
 }
 
-/** The entities that match a client, in Kafka's order of precedence. */
-export function matchingEntities(
-  name: string,
-  clientId: string,
-  hasDeviceQuota: boolean,
-): readonly QuotaEntity[] {
-  return [
-    ...matchingUsers(name, hasDeviceQuota).flatMap((user) => [
-      { user, clientId },
-      { user, clientId: DEFAULT_NAME },
-      { user },
-    ]),
-    { clientId },
-    { clientId: DEFAULT_NAME },
-  ];
-}
-
 /** Whether the entity can match only clients that have logged in. */
 export function needsAuthentication({ user }: QuotaEntity): boolean {
   return user !== undefined && user !== DEFAULT_NAME && user !== ANONYMOUS;

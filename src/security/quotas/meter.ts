@@ -2,7 +2,12 @@
 import { qualify, unqualify } from '../../../protocols/access/customers.ts';
 import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
 import type { Clock, Quota, QuotaKey, QuotaMeter } from '../../../protocols/port/index.ts';
-import { entityId, matchingEntities, NAME_LENGTH_MAX } from '../../config/definitions/quota-entities.ts';
+import {
+  DEFAULT_NAME,
+  entityId,
+  matchingUsers,
+  NAME_LENGTH_MAX,
+} from '../../config/definitions/quota-entities.ts';
 import { BURST_MS, type Budget, type Budgets, DEVICE_BURST_MS } from './budgets.ts';
 import type { ThrottledWriters } from './throttled-writers.ts';
 
@@ -19,7 +24,7 @@ export interface MeterSource {
   readonly usage: Readonly<Record<QuotaKey, KeyUsage>>;
   readonly noteThrottled: ThrottledWriters['add'];
   isDevice(user: string): boolean;
-  find(entityId: string): Quota | undefined;
+  find(user: string | undefined, clientId: string | undefined): Quota | undefined;
 }
 
 export class Meter implements QuotaMeter {
@@ -114,23 +119,36 @@ export class Meter implements QuotaMeter {
     // A quota names the ID that a customer's client chose, but each customer has its own budget for it.
     const customer = this.#customer;
     const chosenId = customer === undefined ? this.#clientId : unqualify(this.#clientId);
+    const quota = this.#findQuota(key, chosenId, isDevice || customer !== undefined);
+    if (quota === undefined) return null;
     const ownId = customer === undefined ? chosenId : qualify(customer, chosenId);
-    for (const entity of matchingEntities(this.#user, chosenId, isDevice || customer !== undefined)) {
-      const quotaId = entityId(entity);
-      const rate = source.find(quotaId)?.rates[key];
-      if (rate === undefined) continue;
-      // A user quota has one budget per user, a client ID quota one per client ID, and a quota with both one per pair.
-      const groupId = entityId({
-        user: entity.user === undefined ? undefined : this.#user,
-        clientId: entity.clientId === undefined ? undefined : ownId,
-      });
-      const { budgets } = source.usage[key];
-      const isDeviceQuota = isDevice ? entity.user !== undefined : entity.user === ALL_DEVICES;
-      const coversUploads = isDeviceQuota && key !== 'consumer_byte_rate' && this.#account === '';
-      const burstMs = coversUploads ? DEVICE_BURST_MS : BURST_MS;
-      const nowMs = source.clock.monotonic();
-      return budgets.get(this.#account + groupId, this.#account + quotaId, rate, nowMs, burstMs);
-    }
-    return null;
+    // A user quota has one budget per user, a client ID quota one per client ID, and a quota with both one per pair.
+    const groupId = entityId({
+      user: quota.user === undefined ? undefined : this.#user,
+      clientId: quota.clientId === undefined ? undefined : ownId,
+    });
+    const isDeviceQuota = isDevice ? quota.user !== undefined : quota.user === ALL_DEVICES;
+    const coversUploads = isDeviceQuota && key !== 'consumer_byte_rate' && this.#account === '';
+    const burstMs = coversUploads ? DEVICE_BURST_MS : BURST_MS;
+    const account = this.#account;
+    const { budgets } = source.usage[key];
+    return budgets.get(
+      account + groupId,
+      account + entityId(quota),
+      quota.rates[key]!,
+      source.clock.monotonic(),
+      burstMs,
+    );
+  }
+
+  /** The first quota that limits the rate, in Kafka's order of precedence. */
+  #findQuota(key: QuotaKey, chosenId: string, hasDeviceQuota: boolean): Quota | undefined {
+    const clientIds = [chosenId, DEFAULT_NAME, undefined];
+    for (const user of [...matchingUsers(this.#user, hasDeviceQuota), undefined])
+      for (const clientId of clientIds) {
+        const quota = this.#source.find(user, clientId);
+        if (quota?.rates[key] !== undefined) return quota;
+      }
+    return undefined;
   }
 }

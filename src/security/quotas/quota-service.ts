@@ -74,6 +74,8 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   #consumerScope: QuotaConfig['consumerQuotaScope'];
   /** Quotas from the configuration file, by entity ID. Each overrides a stored quota for the same entity. */
   #declared: ReadonlyMap<string, Quota> = new Map();
+  /** All quotas by user and client ID, so that a connecting client's search builds no IDs. Undefined after a change. */
+  #index: Map<string | undefined, Map<string | undefined, Quota>> | undefined;
   #capsByUser: ReadonlyMap<string | undefined, Quota['caps']> = new Map();
 
   private constructor(
@@ -89,7 +91,10 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     this.#writes = new WriteSamples(clock);
     this.#devices = devices;
     devices.onChange(() => this.#changed());
-    stored.onChange(() => this.#changed());
+    stored.onChange(() => {
+      this.#index = undefined;
+      this.#changed();
+    });
   }
 
   /** @throws StorageError if a stored quota is malformed */
@@ -147,8 +152,13 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     return this.#devices.added.has(user);
   }
 
-  find(id: string): Quota | undefined {
-    return this.#declared.get(id) ?? this.#stored.entries.get(id);
+  find(user: string | undefined, clientId: string | undefined): Quota | undefined {
+    if (this.#index === undefined) {
+      this.#index = new Map();
+      for (const quota of [...this.#stored.entries.values(), ...this.#declared.values()])
+        this.#index.getOrInsertComputed(quota.user, () => new Map()).set(quota.clientId, quota);
+    }
+    return this.#index.get(user)?.get(clientId);
   }
 
   list(): readonly QuotaView[] {
@@ -159,7 +169,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
 
   get(entity: QuotaEntity): QuotaView | undefined {
     const id = entityId(entity);
-    const quota = this.find(id);
+    const quota = this.#declared.get(id) ?? this.#stored.entries.get(id);
     return quota && this.#viewOf(id, quota);
   }
 
@@ -189,6 +199,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     return () => {
       this.#consumerScope = consumerQuotaScope;
       this.#declared = new Map(quotas.map((quota) => [entityId(quota), quota]));
+      this.#index = undefined;
       this.#capsByUser = new Map(quotas.flatMap(({ user, caps }) => (caps ? [[user, caps]] : [])));
       this.#changed();
     };

@@ -20,7 +20,7 @@ function setUp(quotas: readonly Quota[], budgetsMax?: number) {
     noteThrottled: throttled.add.bind(throttled),
     isDevice: (user: string) => user.startsWith('pump'),
     usage: { producer_byte_rate: unused(), consumer_byte_rate: unused(), producer_message_rate: unused() },
-    find: (id: string) => quotas.find((quota) => entityId(quota) === id),
+    find: (user, clientId) => quotas.find((quota) => entityId(quota) === entityId({ user, clientId })),
   };
   return { ...source, meter: (user: string, clientId: string) => new Meter(source, user, clientId) };
 }
