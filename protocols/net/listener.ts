@@ -21,8 +21,8 @@ import {
   SHORT_MEMORY,
   SHORT_MEMORY_CONNECTIONS,
 } from './connection-slots.ts';
+import { destroyOnError } from './destroy-on-error.ts';
 import { type FailureCause, HandshakeFailures } from './handshake-failures.ts';
-import { ignoreError } from './ignore-error.ts';
 import { ListeningPorts } from './listening-ports.ts';
 import { invalidatesConnections } from './security-change.ts';
 import { FLEET_SOCKETS } from './shared-port.ts';
@@ -324,7 +324,7 @@ export class Listener {
 
   #accept(socket: ClientSocket): void {
     this.#handler.onAccepted?.();
-    socket.on('error', ignoreError);
+    socket.on('error', destroyOnError);
     const address = plainAddress(socket.remoteAddress ?? 'unknown');
     const limit = this.#currentLimit();
     this.#slots.setLimit(limit);
@@ -468,7 +468,7 @@ export class Listener {
       onRejected,
       onUpgraded: (stream) => {
         accepted.clearDeadline();
-        stream.on('error', ignoreError);
+        stream.on('error', destroyOnError);
         if (accepted.tcp.destroyed) return;
         peer.slot?.noteProgress();
         accepted.stream = stream;

@@ -83,7 +83,8 @@ export class PacketSlicer implements Slicer {
   constructor(stream: Writable, sliceBytes: number, recordBytes = 0, isEncrypted = recordBytes > 0) {
     this.#stream = stream;
     this.#isEncrypted = isEncrypted;
-    this.#recordBytes = recordBytes;
+    // A size from the configuration is a boxed number, which would give each slicer two boxes of its own.
+    this.#recordBytes = Math.trunc(recordBytes);
     this.#sliceBytes = this.#inWholeRecords(sliceBytes);
   }
 

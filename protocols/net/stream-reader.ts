@@ -1,7 +1,7 @@
 // Passes a stream's events to its protocol. All streams share the listeners, so that a connection needs no closures.
 import type { Duplex } from 'node:stream';
+import { destroyOnError } from './destroy-on-error.ts';
 import { readChunks } from './direct-reads.ts';
-import { ignoreError } from './ignore-error.ts';
 
 export interface StreamReader {
   /** See {@link readChunks}. */
@@ -24,7 +24,7 @@ export function attachReader(stream: ReadStream, reader: StreamReader, isWebSock
   stream[READER] = reader;
   readChunks(stream, onChunk);
   // A second listener for an event takes an array.
-  stream.off('error', ignoreError);
+  stream.off('error', destroyOnError);
   stream.on('end', onEnd).on('drain', onDrain).on('error', onError).on('close', onClose);
   if (isWebSocket) stream.on('partial', onPartial);
 }
@@ -54,6 +54,7 @@ function onDrain(this: ReadStream): void {
 }
 
 function onError(this: ReadStream, error: Error): void {
+  destroyOnError.call(this);
   this[READER]?.onStreamError(error);
 }
 

@@ -13,7 +13,7 @@ import { pollSockets } from '../../storage/base/event-loop.ts';
 import { noteMissing } from '../../storage/base/node-internals.ts';
 import { noteAbandoned } from './accept-backlog.ts';
 import { type HelloKind, helloKind } from './client-hello.ts';
-import { ignoreError } from './ignore-error.ts';
+import { destroyOnError } from './destroy-on-error.ts';
 import type { TlsSession } from './resumption/session-cache.ts';
 import { useTicketKeys } from './resumption/ticket-keys.ts';
 import { sliceLargeWrites } from './tls-writes.ts';
@@ -117,11 +117,6 @@ function peek(socket: Socket): Buffer {
 /** Replaces `read`, with which Node passes the buffered input to OpenSSL. A post-quantum hello has about 1.5 KiB. */
 function readPiece(this: Socket, size?: number): Buffer | null {
   return Socket.prototype.read.call(this, size ?? Math.min(this.readableLength, HELLO_PIECE_BYTES));
-}
-
-/** Unlike a TCP socket, a TLS socket stays open after an error such as a corrupt record. */
-function destroySocket(this: TLSSocket): void {
-  this.destroy();
 }
 
 /** `removeAllListeners` would turn the socket's table of events into a dictionary, which is three times as large. */
@@ -232,12 +227,12 @@ export class TlsHandshaker {
     // Node's listeners for these events serve only the handshake, and would take memory until the socket closes.
     removeListeners(socket, 'secure');
     removeListeners(socket, 'error');
-    socket.on('error', destroySocket);
+    socket.on('error', destroyOnError);
     const tcp = tcpOf(socket);
     if (tcp === undefined) return void socket.destroy();
     removeListeners(tcp, 'connect');
     // Node passes the TCP socket's errors on to the TLS socket.
-    if (tcp.listenerCount('error') > 1) tcp.off('error', ignoreError);
+    if (tcp.listenerCount('error') > 1) tcp.off('error', destroyOnError);
     const { recordBytesMax } = this.settings;
     if (recordBytesMax !== undefined) socket.setMaxSendFragment(recordBytesMax);
     sliceLargeWrites(socket, recordBytesMax);

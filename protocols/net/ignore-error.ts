@@ -1,2 +1,0 @@
-/** A socket destroys itself on error, but an `error` event without a handler would end the process. */
-export function ignoreError(): void {}
