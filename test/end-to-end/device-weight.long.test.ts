@@ -1,0 +1,69 @@
+// The heap of an idle device in a fleet of `polylog init --fleet`. Counts do not depend on the machine's speed.
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { openSite, type Site } from '../habits/harness/site.ts';
+import { publish, subscribe } from '../helpers/mqtt-operations.ts';
+
+/** The last measurement. Lower it when a change saves memory. A feature that a device does not use must not raise it. */
+const BASELINE = { objects: 150, bytes: 13_200 };
+const GROWTH_MAX = 1.1;
+
+/** The first devices pay for everything that exists once, such as compiled code. */
+const FIRST_COUNT = 300;
+const MEASURED_COUNT = 600;
+const CONCURRENT_COUNT = 50;
+const POLL = { timeout: 60_000 };
+
+const namesOf = (prefix: string, length: number) =>
+  Array.from({ length }, (_, index) => `${prefix}-${`${index}`.padStart(6, '0')}`);
+
+/** Gives each device a login, a persistent session, a will and two subscriptions. It sends a reading and takes a command. */
+async function addFleet(site: Site, names: readonly string[]): Promise<void> {
+  writeFileSync(join(site.directory, 'fleet.txt'), names.join('\n'));
+  await site.hub!.polylog('devices', 'add', '--from', 'fleet.txt', '--out', `${names[0]}.json`);
+  const logins = JSON.parse(readFileSync(join(site.directory, `${names[0]}.json`), 'utf8'));
+  const start = async ({ username: name, password }) => {
+    const will = { topic: `status/${name}`, payload: Buffer.from('offline'), qos: 1, retain: true } as const;
+    const login = { clientId: name, username: name, password: Buffer.from(password) };
+    const device = await site.connect('pump-7', { ...login, clean: false, keepalive: 600, will });
+    expect(await subscribe(device, `commands/${name}/#`, 'commands/@all/#')).toEqual([1, 1]);
+    await site.command(`commands/${name}`, 'on');
+    device.send({ cmd: 'puback', messageId: (await device.expect('publish')).messageId! });
+    await publish(device, `readings/${name}`);
+  };
+  while (logins.length > 0) await Promise.all(logins.splice(0, CONCURRENT_COUNT).map(start));
+}
+
+/** Counts the hub's live objects, without code and native memory. */
+async function measureHeap({ hub, directory }: Site): Promise<typeof BASELINE> {
+  const find = () => readdirSync(directory).find((name) => name.endsWith('.heapsnapshot'));
+  process.kill(hub!.process.pid, 'SIGUSR2');
+  await expect.poll(find, POLL).toBeDefined();
+  // The hub answers when it has written the snapshot.
+  await hub!.get('/health/live');
+  const file = join(directory, find()!);
+  const { snapshot, nodes } = JSON.parse(readFileSync(file, 'utf8'));
+  rmSync(file);
+  const { node_fields: fields, node_types: types } = snapshot.meta;
+  const total = { objects: 0, bytes: 0 };
+  for (let at = 0; at < nodes.length; at += fields.length) {
+    if (['code', 'native'].includes(types[0][nodes[at + fields.indexOf('type')]])) continue;
+    total.objects++;
+    total.bytes += nodes[at + fields.indexOf('self_size')];
+  }
+  return total;
+}
+
+test('an idle device has not gained a tenth in heap objects or bytes', { timeout: 300_000 }, async () => {
+  const environment = { NODE_OPTIONS: '--heapsnapshot-signal=SIGUSR2' };
+  const site = await openSite('polylog', { environment, ioThreads: 0 }, onTestFinished);
+  await addFleet(site, namesOf('first', FIRST_COUNT));
+  const before = await measureHeap(site);
+  await addFleet(site, namesOf('meter', MEASURED_COUNT));
+  const after = await measureHeap(site);
+  for (const unit of ['objects', 'bytes'] as const)
+    expect
+      .soft((after[unit] - before[unit]) / MEASURED_COUNT, unit)
+      .toBeLessThan(GROWTH_MAX * BASELINE[unit]);
+});
