@@ -7,7 +7,7 @@ import type { AvailableMemory } from './memory.ts';
 const BASE_CONNECTIONS = 10_000;
 export const CONNECTIONS_MAX = 1_000_000;
 /** Covers a device with a persistent session, a will and a subscription. */
-const HEAP_BYTES_PER_CONNECTION = 24 * 1024;
+const HEAP_BYTES_PER_CONNECTION = 16 * 1024;
 
 interface ListenerKind {
   readonly protocol?: unknown;

@@ -10,7 +10,7 @@ export const TIGHT_SHARE = 0.85;
 const BASE_BYTES = 110 * MIB;
 const BASE_NATIVE_BYTES = 50 * MIB;
 /** A device with a login, a persistent session, a will and two subscriptions, including the garbage of a reconnection. */
-const DEVICE_HEAP_BYTES = 40 * KIB;
+const DEVICE_HEAP_BYTES = 28 * KIB;
 const NATIVE_BYTES_MIN = 28 * KIB;
 /** Each direction keeps a further 16 KiB after a message above 1 KiB. A client certificate adds the rest. */
 const NATIVE_BYTES_MAX = 64 * KIB;

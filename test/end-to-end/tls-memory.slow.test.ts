@@ -102,9 +102,9 @@ test('says how much memory the fleet needs before the limit is reached', async (
   tls.connections = Math.floor(0.75 * tls.capacity);
   expect(await problems()).not.toContain('fleet-needs-memory');
   tls.connections = Math.floor(0.85 * tls.capacity);
-  expect(await problems()).toMatch(/fleet-needs-memory.*fit in 512 MiB.*connect 10000 .* 1216 MiB/);
+  expect(await problems()).toMatch(/fleet-needs-memory.*fit in 512 MiB.*connect 10000 .* 1024 MiB/);
   // The memory that a reconnection leaves behind does not take the places of admitted devices.
-  tls.connections = 4415;
+  tls.connections = 5361;
   for (const nativeMiB of [150, 220]) tls.calibrate(() => nativeMiB * 1024 * 1024);
-  expect(await problems()).toContain('4415 clients are connected over TLS, and about 4415 fit');
+  expect(await problems()).toContain('5361 clients are connected over TLS, and about 5361 fit');
 });

@@ -4,8 +4,8 @@ import { defaultConnections, hasTlsLimit } from '../../../src/config/connection-
 const MIB = 1024 ** 2;
 
 it.each([
-  ['mqtt', 512, 65_536, 21_845],
-  ['kafka', 4096, 1_048_576, 174_762],
+  ['mqtt', 512, 65_536, 32_768],
+  ['kafka', 4096, 1_048_576, 262_144],
   ['mqtt-ws', 4096, 65_536, 64_036],
   ['mqtt', 128, 65_536, 10_000],
   ['mqtt', 4096, 1024, 896],
@@ -21,8 +21,8 @@ it.each([
 
 it.each([
   ['mqtt', 128, 1000],
-  ['mqtt', 512, 4415],
-  ['kafka', 1024, 10_848],
+  ['mqtt', 512, 5361],
+  ['kafka', 1024, 13_173],
   ['http', 512, 10_000],
 ])('%s with TLS and %i MiB of memory accepts %i connections', (protocol, totalMiB, expected) => {
   const memory = { heapBytes: (totalMiB / 2) * MIB, totalBytes: totalMiB * MIB };

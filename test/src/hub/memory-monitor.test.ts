@@ -121,8 +121,8 @@ it.each([
 });
 
 it.each([
-  ['small handshakes', 24, 4415],
-  ['post-quantum key shares', 46, 3800],
+  ['small handshakes', 24, 5361],
+  ['post-quantum key shares', 46, 4400],
 ])('a fleet with %s returns twice in full under a cgroup limit', async (_name, nativeKiB, expectedCount) => {
   const [KIB, MIB] = [1024, 1024 ** 2];
   const clock = new TestClock();
@@ -131,7 +131,7 @@ it.each([
   const defaultLimit = tls.capacity;
   let nativeBytes = 25 * MIB;
   let bytesEach = nativeKiB * KIB;
-  const heapBytes = () => 85 * MIB + tls.connections * 19 * KIB;
+  const heapBytes = () => 85 * MIB + tls.connections * 12 * KIB;
   const measureAnonymous = () => nativeBytes + heapBytes() + 35 * MIB;
   const usedBytes = () => measureAnonymous() + tls.connections * 3 * KIB;
   const monitor = new MemoryMonitor({ clock, log: new TestLog(), memory, keepElsewhere() {} }, 512 * MIB, {

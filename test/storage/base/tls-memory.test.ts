@@ -17,34 +17,34 @@ describe('the measured limit of a listener', () => {
 
   it('recovers when other work has freed its native memory', () => {
     const tls = measure(new TlsMemory(512 * MIB), 100, 2000);
-    expect(tls.listenerLimit(100)).toBe(2886);
-    expect(measure(tls, 100, 24).listenerLimit(100)).toBe(4415);
+    expect(tls.listenerLimit(100)).toBe(3263);
+    expect(measure(tls, 100, 24).listenerLimit(100)).toBe(5361);
   });
 
   it('keeps the places of admitted devices when a reconnection has fragmented the memory', () => {
-    const tls = measure(new TlsMemory(512 * MIB), 3000, 42);
-    const limit = tls.listenerLimit(3000);
-    measure(measure(tls, 3600, 42), 3601, 50);
-    expect(tls.capacity).toBeLessThan(3400);
+    const tls = measure(new TlsMemory(512 * MIB), 3500, 42);
+    const limit = tls.listenerLimit(3500);
+    measure(measure(tls, 4200, 42), 4201, 50);
+    expect(tls.capacity).toBeLessThan(3900);
     tls.connections = 0;
     expect(tls.listenerLimit(0)).toBe(limit);
   });
 
   it('keeps the places of devices that share a login', () => {
-    const tls = measure(measure(new TlsMemory(512 * MIB), 3200, 42), 3200, 50);
-    expect(new FairShare(tls.listenerLimit(3200)).refusal('fleet', 3200)).toBeUndefined();
-    expect(tls.listenerLimit(3200)).toBeLessThan(3600);
+    const tls = measure(measure(new TlsMemory(512 * MIB), 3700, 42), 3700, 50);
+    expect(new FairShare(tls.listenerLimit(3700)).refusal('fleet', 3700)).toBeUndefined();
+    expect(tls.listenerLimit(3700)).toBeLessThan(4200);
   });
 
   it('does not rise with connections that other listeners add to a full hub', () => {
-    const tls = measure(new TlsMemory(512 * MIB), 3000, 42);
-    const limit = tls.listenerLimit(3000);
+    const tls = measure(new TlsMemory(512 * MIB), 3500, 42);
+    const limit = tls.listenerLimit(3500);
     measure(tls, limit + 5, 42).connections = 0;
     expect(tls.listenerLimit(0)).toBe(limit);
   });
 
   it('counts the other listeners, but leaves room for a backend', () => {
-    const tls = measure(new TlsMemory(512 * MIB), 4400, 24);
-    expect([tls.listenerLimit(2200), tls.listenerLimit(0)]).toEqual([2215, 1000]);
+    const tls = measure(new TlsMemory(512 * MIB), 5400, 24);
+    expect([tls.listenerLimit(2700), tls.listenerLimit(0)]).toEqual([2661, 1000]);
   });
 });
