@@ -18,6 +18,8 @@ export interface BridgeOptions {
   /** Undefined: 2 with another hub, and 1 with any other broker. */
   readonly qos: 0 | 1 | 2 | undefined;
   readonly storeAndForward?: boolean;
+  /** The topic of the bridge's state on the remote broker, with the prefix. */
+  readonly stateTopic?: string | undefined;
   readonly protocolVersion: 4 | 5;
   readonly bridgeFlag: boolean;
   readonly clientId: string | undefined;

@@ -46,6 +46,13 @@ export const bridgeSchema = z.strictObject({
     description:
       "Queues and sends outbound QoS 0 messages like QoS 1. With MQTT 5, adds each record's time as the user property `polylog.timestamp`.",
   }),
+  state_topic: text
+    .regex(/^[^+#]+$/, 'must be a topic without wildcards')
+    .optional()
+    .meta({
+      description:
+        'Topic below `remote_prefix` on which the remote broker retains [`1` while the bridge is connected](../guides/bridges.md#lost-sites), and otherwise `0`. The bridge must be allowed to write to it.',
+    }),
   protocol_version: z
     .enum(['5', '3.1.1'])
     .prefault('5')
@@ -135,6 +142,7 @@ export function resolveBridge(bridge: ValidatedBridge, workingDirectory: string)
     remotePrefix: bridge.remote_prefix,
     qos: bridge.qos as BridgeOptions['qos'],
     storeAndForward: bridge.store_and_forward,
+    stateTopic: bridge.state_topic && bridge.remote_prefix + bridge.state_topic,
     protocolVersion: bridge.protocol_version === '5' ? 5 : 4,
     bridgeFlag: bridge.bridge_flag,
     clientId: bridge.client_id,
@@ -169,6 +177,16 @@ export function* bridgeRules(bridges: readonly Indexed<ValidatedBridge>[]): Gene
           'client_id',
           'is used by another bridge to this broker',
           'they would disconnect each other',
+        ),
+      );
+    const stateOf = (bridge: ValidatedBridge) => `${bridge.url} ${bridge.remote_prefix}${bridge.state_topic}`;
+    const sameState = bridges.find((other) => stateOf(other.value) === stateOf(value));
+    if (value.state_topic !== undefined && sameState?.index !== index)
+      violations.push(
+        violation(
+          'state_topic',
+          'is used by another bridge to this broker',
+          'give each bridge its own topic',
         ),
       );
     if (value.store_and_forward && value.qos === 0)

@@ -221,10 +221,39 @@ out = ["edge/#", "up/#"]\nin = ["edge/#", "down/#"]\nreconnect_delay_max = "50ms
     }),
 });
 
+const stateOnMosquitto = (version: string): InteropCase => ({
+  name: `bridge to mosquitto (${version}): its state follows a kill, a stop and a silent link`,
+  needs: ['mosquitto'],
+  run: () =>
+    withMosquitto(DURABLE, async ({ port }) => {
+      const state = await observe(port, 'site/7/bridge/state');
+      const link = await startPoorLink(port);
+      const config = `[[bridge]]\nname = "up"\nurl = "mqtt://127.0.0.1:${link.port}"\nprotocol_version = "${version}"
+out = ["plant/#"]\nremote_prefix = "site/7/"\nstate_topic = "bridge/state"\nkeepalive = "5s"\nreconnect_delay_max = "100ms"`;
+      const expectState = async (value: number) => equal(await state.next(), `${value} retained`);
+      await withDedicatedHub(config, async (hub) => {
+        await expectState(1);
+        await hub.killAndStart();
+        await expectState(0);
+        await expectState(1);
+        await hub.restart(() => expectState(0));
+        await expectState(1);
+        link.isDown = true;
+        link.silence();
+        await expectState(0);
+        link.isDown = false;
+        await expectState(1);
+      }).finally(link.close);
+      await expectState(0);
+      await state.client.endAsync();
+    }),
+});
+
 export const bridges: readonly InteropCase[] = [
   ...['', 'bridge_protocol_version mqttv31', 'bridge_protocol_version mqttv50'].map(fromMosquitto),
   unusualAcknowledgements,
   beyondReceiveMaximum,
   ...['5', '3.1.1'].map(toMosquitto),
   ...['5', '3.1.1'].map(exactlyOnce),
+  ...['5', '3.1.1'].map(stateOnMosquitto),
 ];

@@ -30,6 +30,7 @@ import { releaseUnknown } from './releases.ts';
 import { RemoteConnection } from './remote-connection.ts';
 import { describeError, RemoteError } from './remote-errors.ts';
 import { type Capabilities, isHub, RemoteQos } from './remote-qos.ts';
+import { announceState, stateWill } from './remote-state.ts';
 import { RemoteSubscriptions } from './remote-subscriptions.ts';
 import { RetainedCheck } from './retained-check.ts';
 import { SendQueue } from './send-queue.ts';
@@ -253,7 +254,7 @@ export class Bridge {
     if (this.#isStopped) return;
     const remote = new RemoteConnection(context, this.options, this.#queue.cuts);
     this.#endConnection = remote.fail;
-    const connack = remote.connect(this.#remoteClientId, this.options.cleanSession);
+    const connack = remote.connect(this.#remoteClientId, this.options.cleanSession, stateWill(this.options));
     // A message can follow CONNACK at once, and at QoS 2 it needs the local session.
     const linking = connack.then(() =>
       this.#session.resume(Math.max(this.options.inflightMax, LOCAL_WINDOW_MIN)),
@@ -291,6 +292,14 @@ export class Bridge {
       this.#retainedCheck.begin(!sessionPresent);
       const state = await Promise.race([exchanges, remote.ended]);
       await Promise.all([this.#subscriptions.subscribe(remote), releaseUnknown(remote, state, properties)]);
+      await announceState({
+        hub: context.hub,
+        bridge: this.options,
+        crossing: this.#outgoing,
+        remote,
+        exchanges: state,
+        qosMax: this.#qos.max,
+      });
       await this.#relay(remote, inbound, link, state, properties);
     } finally {
       void inbound.stop();

@@ -61,7 +61,9 @@ export class Crossing {
     }
     if (topic === '' || Buffer.byteLength(topic) > TOPIC_BYTES_MAX)
       return this.refuse(message, 'The topic is empty or too long once its prefix is replaced');
-    if (this.#hasCrossed(message, this.direction) || this.isEcho(message)) {
+    // A copy of the state would be outdated on this hub, and would overwrite the true one on the remote broker.
+    const isState = (this.direction === 'in' ? message.topic : topic) === this.#bridge.stateTopic;
+    if (isState || this.#hasCrossed(message, this.direction) || this.isEcho(message)) {
       this.drop('loop');
       return undefined;
     }
@@ -87,6 +89,10 @@ export class Crossing {
   /** Reports a message that the target will never accept. Retrying it would block all later messages. */
   refuse(message: Message, reason: string): undefined {
     this.drop('refused');
+    this.noteRefusal(message, reason);
+  }
+
+  noteRefusal(message: Pick<Message, 'topic'>, reason: string): void {
     this.lastRefusal = this.#describe(message, reason);
     const { direction, topic } = this.lastRefusal;
     this.#hub.log.warn('mqtt-bridge-message-refused', {
@@ -115,7 +121,7 @@ export class Crossing {
     this.lastFailure = this.#describe(message, reason);
   }
 
-  #describe({ topic }: Message, reason: string): MessageProblem {
+  #describe({ topic }: Pick<Message, 'topic'>, reason: string): MessageProblem {
     const { direction } = this;
     return {
       direction,

@@ -4,6 +4,7 @@
 import type { Duplex } from 'node:stream';
 import mqttPacket, {
   type IConnackPacket,
+  type IConnectPacket,
   type ISubackPacket,
   type ISubscription,
   type Packet,
@@ -12,7 +13,7 @@ import { withDeadline } from '../../../storage/base/timeout.ts';
 import { BRIDGE_PROPERTY } from '../../mapping/bridge-names.ts';
 import type { BridgeOptions, Clock } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import { describeReason } from '../reason-codes.ts';
+import { describeReason, REASON } from '../reason-codes.ts';
 import { NEVER_EXPIRES } from '../sessions/state-records/session-records.ts';
 import { ACKNOWLEDGEMENT } from '../wire/packets/acknowledgement.ts';
 import { PACKET_TYPE } from '../wire/packets/framing.ts';
@@ -37,6 +38,9 @@ const RESPONSE_TYPES: readonly number[] = [
   PACKET_TYPE.SUBACK,
 ];
 
+/** The CONNACK codes that a will can cause. 5 is "not authorized" in 3.1.1. */
+const WILL_REFUSALS: readonly number[] = [5, 0x87, 0x90, 0x9a, 0x9b];
+
 const responseKey = (type: number, packetId: number): number => (type << 16) | packetId;
 
 export class RemoteConnection {
@@ -57,6 +61,7 @@ export class RemoteConnection {
   readonly #awaited = new Map<number, (response: RawPacket) => void>();
   #rejectEnded: (error: unknown) => void = () => undefined;
   #lastPublishId = 0;
+  #hasWill = false;
 
   /**
    * @param uploadCuts how often the upload of the first message has been cut
@@ -96,13 +101,17 @@ export class RemoteConnection {
     this.#stream.destroy();
   }
 
-  /** Sends DISCONNECT and resolves when it has been written. */
+  /** Ends the connection so that the broker publishes any will, and resolves when that has been written. */
   async disconnect(): Promise<void> {
-    this.send({ cmd: 'disconnect' });
+    // In 3.1.1, every DISCONNECT discards the will [MQTT-3.14.4-3].
+    if (!this.#hasWill) this.send({ cmd: 'disconnect' });
+    else if (this.#bridge.protocolVersion === 5)
+      this.#write(Buffer.of(PACKET_TYPE.DISCONNECT << 4, 1, REASON.DISCONNECT_WITH_WILL));
     await new Promise((resolve) => this.#stream.end(resolve));
   }
 
-  async connect(clientId: string, clean: boolean): Promise<IConnackPacket> {
+  async connect(clientId: string, clean: boolean, will?: IConnectPacket['will']): Promise<IConnackPacket> {
+    this.#hasWill = will !== undefined;
     const { protocolVersion, user, password, keepaliveSeconds, inflightMax, bridgeFlag } = this.#bridge;
     // With a Maximum Packet Size, the broker would discard larger messages without notice [MQTT-3.1.2-25].
     const properties = {
@@ -118,6 +127,7 @@ export class RemoteConnection {
       clientId,
       clean,
       keepalive: keepaliveSeconds,
+      ...(will !== undefined && { will }),
       ...(user !== undefined && { username: user }),
       ...(password !== undefined && { password: Buffer.from(password) }),
       ...(protocolVersion === 5 ? { properties } : { bridgeMode: bridgeFlag }),
@@ -138,7 +148,14 @@ export class RemoteConnection {
     if (connack === 'deadline') throw new RemoteError(`No CONNACK within ${CONNECT_TIMEOUT_MS} ms`);
     this.roundTripMs = this.#clock.monotonic() - sentAtMs;
     const code = connack.reasonCode ?? connack.returnCode ?? 0;
-    if (code !== 0) throw new RemoteError(`Connection refused: ${describeReason(code)}`);
+    const hint =
+      will === undefined
+        ? ''
+        : `. A broker also refuses a bridge that may not retain a message on ${will.topic}`;
+    if (code !== 0)
+      throw new RemoteError(
+        `Connection refused: ${describeReason(code)}${WILL_REFUSALS.includes(code) ? hint : ''}`,
+      );
     this.#watch.keepAlive(1000 * (connack.properties?.serverKeepAlive || keepaliveSeconds));
     return connack;
   }
@@ -155,10 +172,24 @@ export class RemoteConnection {
 
   /** Calls back with the reason code of PUBACK or PUBREC, or at QoS 0 with success once the message has been written. */
   publish(message: Message, onResult: (reasonCode: number) => void): void {
+    this.#lastPublishId = message.packetId || this.#lastPublishId;
+    this.#publish(message, onResult);
+  }
+
+  /**
+   * Like {@link publish}, for a message that is not from the local session. Resolves with the reason code.
+   * @param isHeld whether the broker may hold a packet identifier of an earlier connection
+   */
+  publishOwn(message: Omit<Message, 'packetId'>, isHeld: (packetId: number) => boolean): Promise<number> {
+    const packetId = message.qos === 0 ? 0 : this.#unusedPacketId(isHeld);
+    const result = new Promise<number>((resolve) => this.#publish({ ...message, packetId }, resolve));
+    return Promise.race([result, this.ended]);
+  }
+
+  #publish(message: Message, onResult: (reasonCode: number) => void): void {
     const { qos, payload, packetId } = message;
     const response = qos === 2 ? 'PUBREC' : 'PUBACK';
     const key = responseKey(PACKET_TYPE[response], packetId);
-    this.#lastPublishId = packetId || this.#lastPublishId;
     // The reason code is not validated, because brokers send some that the specification reserves for DISCONNECT.
     if (qos > 0) this.#awaited.set(key, ({ body }) => onResult(body[2] ?? 0));
     const header = encodeHeader(message, this.#bridge.protocolVersion);
@@ -192,10 +223,13 @@ export class RemoteConnection {
   }
 
   /** The local session numbers the publishes consecutively, so the search starts far from the last one. */
-  #unusedPacketId(): number {
+  #unusedPacketId(isHeld?: (packetId: number) => boolean): number {
     let packetId = this.#lastPublishId + (PACKET_ID_MAX >> 1);
     do packetId = (packetId % PACKET_ID_MAX) + 1;
-    while (RESPONSE_TYPES.some((type) => this.#awaited.has(responseKey(type, packetId))));
+    while (
+      isHeld?.(packetId) ||
+      RESPONSE_TYPES.some((type) => this.#awaited.has(responseKey(type, packetId)))
+    );
     return packetId;
   }
 

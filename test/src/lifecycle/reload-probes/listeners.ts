@@ -232,6 +232,7 @@ export const BRIDGE_PROBES: Probes = {
   'bridge.*.outgoing_retain': connected(...same(true, false), async (hub) => (await forward(hub)).retain),
   'bridge.*.url': restarted(...same(BRIDGE['bridge.*.url'], TLS_BRIDGE['bridge.*.url']), ({ url }) => url),
   'bridge.*.retained_check': restarted(...same(true, false), ({ retainedCheck }) => retainedCheck),
+  'bridge.*.state_topic': restarted(...same('a', 'b'), ({ stateTopic }) => stateTopic),
   'bridge.*.store_and_forward': restarted(...same(false, true), ({ storeAndForward }) => storeAndForward),
   'bridge.*.rate_max': restarted(...same(0, 5), ({ rateMax }) => rateMax),
   'bridge.*.ack_timeout': restarted(['30s', '40s'], [30_000, 40_000], ({ ackTimeoutMs }) => ackTimeoutMs),
