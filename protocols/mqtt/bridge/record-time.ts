@@ -2,8 +2,7 @@
 // renames it to the property with which a publisher chooses a timestamp. The message's wait lets the target correct that time.
 
 import type { Hub } from '../../port/index.ts';
-import { TIMESTAMP_PROPERTY } from '../sessions/publish/timestamp.ts';
-import { RECORD_TIME_PROPERTY, WAITED_PROPERTY } from '../wire/output/message-output.ts';
+import { RECORD_TIME_PROPERTY, TIMESTAMP_PROPERTY, WAITED_PROPERTY } from '../wire/output/message-output.ts';
 import { PROPERTY } from '../wire/packets/properties.ts';
 import { hasOwnTime, type KeptTime } from '../wire/records/arrival-time.ts';
 import type { MessageView } from '../wire/records/message-view.ts';

@@ -138,8 +138,11 @@ async function resendPublish(
   return undefined;
 }
 
+/** A stored position does not tell whether its message was sent as history, so every older one carries its time. */
+const HISTORY_AGE_MS = 60_000;
+
 function resend(
-  { access }: Hub,
+  { access, clock }: Hub,
   session: Session,
   { packetId, awaited, retain }: StoredInFlight,
   message: MessageView,
@@ -166,7 +169,13 @@ function resend(
       subscriber: session,
     };
     if (record !== undefined) session.commands?.sender.noteResending(record, packetId);
-    session.redeliver(message, packetId, retain, delivery);
+    session.redeliver(
+      message,
+      packetId,
+      retain,
+      delivery,
+      clock.now() - message.timestampMs > HISTORY_AGE_MS,
+    );
   }
   return undefined;
 }

@@ -563,12 +563,16 @@ function closeViews({ snapshot, last }: RetainedFilterProgress): void {
 }
 
 /** RETAIN is always set on messages sent for a new subscription [MQTT-3.3.1-8]. */
-function toDelivery(session: Session, { qos, identifier }: RetainedRequest): Delivery<Session> {
+function toDelivery(
+  session: Session,
+  { qos, identifier, isLast, isReplay }: RetainedRequest,
+): Delivery<Session> {
   return {
     subscriber: session,
     qos,
     retainAsPublished: true,
     identifiers: identifier > 0 ? [identifier] : [],
     noLocalOverride: undefined,
+    isHistory: isLast === true || isReplay === true,
   };
 }

@@ -571,7 +571,15 @@ function retainedRequests(
         retainHandling === 0 || !session.subscriptions.has(filter) || session.commands?.isUnclaimed(filter)
       );
     })
-    .map(({ filter, qos, noLocal, isLast }) => ({ filter, qos, noLocal, identifier, isLast, indexVersion }));
+    .map(({ filter, qos, noLocal, isLast, from }) => ({
+      filter,
+      qos,
+      noLocal,
+      identifier,
+      isLast,
+      isReplay: from !== undefined,
+      indexVersion,
+    }));
 }
 
 function checkLimits(

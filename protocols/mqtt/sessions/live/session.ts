@@ -29,6 +29,7 @@ import {
   writeAcknowledgement,
 } from '../../wire/packets/acknowledgement.ts';
 import { encodePublishRejection } from '../../wire/packets/cold-packets.ts';
+import type { PerClientProperties } from '../../wire/packets/per-client-properties.ts';
 import type { QoS, Version } from '../../wire/packets/publish.ts';
 import { REMAINING_LENGTH_MAX } from '../../wire/packets/publish.ts';
 import {
@@ -40,7 +41,7 @@ import {
 } from '../../wire/packets/publish-writer.ts';
 import type { MessageView } from '../../wire/records/message-view.ts';
 import type { DropReason, LossReason, Outcome } from '../outcomes/outcome.ts';
-import type { Details, Outcomes, Recipient } from '../outcomes/outcomes.ts';
+import { type Details, isReplayed, type Outcomes, type Recipient } from '../outcomes/outcomes.ts';
 import type { ReceiptWriter } from '../outcomes/receipt-writer.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
@@ -149,6 +150,7 @@ export interface RetainedRequest {
   readonly identifier: number;
   /** Asks for last values instead of retained messages. */
   readonly isLast?: boolean | undefined;
+  readonly isReplay?: boolean;
   /** The retained index's version before this node refreshed its offsets for the SUBSCRIBE. */
   readonly indexVersion?: number | undefined;
 }
@@ -425,7 +427,12 @@ export class Session implements Recipient {
     if (message.hasHeaders && !this.#outcomes.admits(this, message, origin)) return false;
     const retain = message.retain && delivery.retainAsPublished;
     const omittedCount = this.#selectProperties(message);
-    const perClient = this.perClient.buildProperties(message);
+    const isHistory =
+      this.version === 5 &&
+      (delivery.isHistory === true || (origin?.logSource !== undefined && isReplayed(this, origin)));
+    const perClient = isHistory
+      ? this.#datedProperties(message, qos, delivery)
+      : this.perClient.buildProperties(message);
     const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
     if (this.#dropsOversized(length, message, origin, 0)) return true;
     if (!this.#mayHold(pendingBytes + length - this.#output.savingFor(message)))
@@ -625,15 +632,24 @@ export class Session implements Recipient {
   /**
    * Resends a message with its original packet ID and the DUP flag [MQTT-3.3.1-1] [MQTT-4.4.0-1]. Call
    * {@link reserveForResend} first.
+   * @param isHistory whether the message carries its time
    */
-  redeliver(message: MessageView, packetId: number, retain: boolean, delivery: Delivery<Session>): void {
+  redeliver(
+    message: MessageView,
+    packetId: number,
+    retain: boolean,
+    delivery: Delivery<Session>,
+    isHistory: boolean,
+  ): void {
     const awaited = this.inFlight.get(packetId);
     assert(awaited === AWAIT.PUBACK || awaited === AWAIT.PUBREC, 'only an unanswered PUBLISH is resent');
     const qos: QoS = awaited === AWAIT.PUBACK ? 1 : 2;
     const omittedCount = this.#selectProperties(message);
-    const perClient = this.perClient.buildProperties(message);
-    const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
     const origin = this.#storedOrigin(packetId);
+    const perClient = isHistory
+      ? this.#datedProperties(message, qos, delivery)
+      : this.perClient.buildProperties(message);
+    const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
     if (this.#dropsOversized(length, message, origin, packetId)) {
       this.#freePacketId(packetId);
       return;
@@ -651,6 +667,15 @@ export class Session implements Recipient {
     this.send(
       encodePublish(firstByte, message, length, this.version, packetId, delivery.identifiers, perClient),
     );
+  }
+
+  /** Adds the record's time, unless the packet would then be too large for the client. A bridge has its own rules. */
+  #datedProperties(message: MessageView, qos: QoS, { identifiers }: Delivery<Session>): PerClientProperties {
+    const dated = this.perClient.buildProperties(message, this.forwarder === undefined);
+    const length = publishRemainingLength(message, this.version, qos, identifiers, dated);
+    return length <= REMAINING_LENGTH_MAX && packetLength(length) <= this.packetBytesMax
+      ? dated
+      : this.perClient.buildProperties(message);
   }
 
   /** Returns the number of properties that this client does not get. */

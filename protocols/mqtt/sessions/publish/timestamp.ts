@@ -13,7 +13,7 @@ import type { Hub, Principal } from '../../../port/index.ts';
 import { type TimestampRules, timestampRules } from '../../../writes/topic-rules.ts';
 import type { MqttCounters } from '../../counters.ts';
 import { REASON } from '../../reason-codes.ts';
-import { WAITED_PROPERTY } from '../../wire/output/message-output.ts';
+import { TIMESTAMP_PROPERTY, WAITED_PROPERTY } from '../../wire/output/message-output.ts';
 import type { MessageProperties } from '../../wire/packets/message-properties.ts';
 import { BRIDGE_TOLERANCE_MS } from '../../wire/records/arrival-time.ts';
 import type { DeviceClocks } from './device-clocks.ts';
@@ -21,7 +21,6 @@ import type { PublishRejection, Route } from './routes.ts';
 
 const IN_FUTURE = "is in the future; check the sender's clock";
 
-export const TIMESTAMP_PROPERTY = 'polylog.timestamp';
 const TIMESTAMP_NAME = Buffer.from(TIMESTAMP_PROPERTY);
 const WAITED_NAME = Buffer.from(WAITED_PROPERTY);
 const VIA_NAME = Buffer.from(VIA_PROPERTY);

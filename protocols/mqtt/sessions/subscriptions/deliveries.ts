@@ -21,6 +21,8 @@ export interface Delivery<Subscriber> {
    * Override for the client's own publishes under No Local [MQTT-3.8.3-3]: null skips them; undefined is no override.
    */
   readonly noLocalOverride: Delivery<Subscriber> | null | undefined;
+  /** Set for the stored messages with which a `$last/` subscription or a replay begins. They carry their time. */
+  readonly isHistory?: boolean;
 }
 
 export interface Match<Subscriber> {

@@ -3,6 +3,7 @@
 import { COPY_BYTES_MAX, LOOP_BYTES_MAX } from '../../copy-bytes.ts';
 import { CACHED_TOPIC_BYTES_MAX } from '../limits/client-caches.ts';
 import { NO_CLIENT_PROPERTIES, PerClientProperties } from '../packets/per-client-properties.ts';
+import { PROPERTY } from '../packets/properties.ts';
 import type { QoS, Version } from '../packets/publish.ts';
 import { packetLength, publishFirstByte, writePublishHead } from '../packets/publish-writer.ts';
 import type { KeptTime } from '../records/arrival-time.ts';
@@ -13,10 +14,20 @@ import { TopicAliases } from './topic-aliases.ts';
 /** User property that reports how many offsets were skipped because of retention or a queue limit. */
 const SKIPPED_PROPERTY = 'polylog.skipped';
 export const DELIVERY_COUNT_PROPERTY = 'polylog.delivery-count';
+/** The time of a message, from its publisher or, in history, from its record. */
+export const TIMESTAMP_PROPERTY = 'polylog.timestamp';
 /** Carries a record's timestamp to a bridge. The name is reserved, so no message has such a property of its own. */
 export const RECORD_TIME_PROPERTY = 'mqtt.timestamp';
 /** Carries {@link KeptTime.waitedMs}. A hub stores no property with a reserved name, even one that it does not know. */
 export const WAITED_PROPERTY = 'mqtt.waited';
+
+/** The start of a user property of that name. */
+const TIMESTAMP_START = Buffer.from([
+  PROPERTY.USER_PROPERTY,
+  0,
+  TIMESTAMP_PROPERTY.length,
+  ...Buffer.from(TIMESTAMP_PROPERTY),
+]);
 
 /** Reused across packets. */
 const SCRATCH = new PerClientProperties();
@@ -48,11 +59,16 @@ export class PerClientState {
     return this.#aliases !== undefined || this.recordTimeOf !== undefined || this.hasUnreportedSkips;
   }
 
-  /** The result is valid until the next call. Call {@link noteSent} if the packet is sent. */
-  buildProperties(message: MessageView): PerClientProperties {
+  /**
+   * The result is valid until the next call. Call {@link noteSent} if the packet is sent.
+   * @param isHistory whether to add the record's time, unless the message states one
+   */
+  buildProperties(message: MessageView, isHistory = false): PerClientProperties {
+    const addsTime =
+      isHistory && this.recordTimeOf === undefined && message.timestampMs >= 0 && !statesTime(message);
     const kept = this.recordTimeOf && message.timestampMs > 0 ? this.recordTimeOf(message) : undefined;
     const hasUserProperties =
-      kept !== undefined || this.hasUnknownSkips || this.skippedOffsets + this.deliveryCount > 0;
+      addsTime || kept !== undefined || this.hasUnknownSkips || this.skippedOffsets + this.deliveryCount > 0;
     if (this.#aliases === undefined && (!hasUserProperties || this.#version < 5)) return NO_CLIENT_PROPERTIES;
     SCRATCH.clear();
     if (this.#aliases !== undefined && mayHaveAlias(message)) {
@@ -63,6 +79,7 @@ export class PerClientState {
     if (this.hasUnknownSkips) SCRATCH.userProperty(SKIPPED_PROPERTY, 'unknown');
     else if (this.skippedOffsets > 0) SCRATCH.userProperty(SKIPPED_PROPERTY, String(this.skippedOffsets));
     if (this.deliveryCount > 0) SCRATCH.userProperty(DELIVERY_COUNT_PROPERTY, String(this.deliveryCount));
+    if (addsTime) SCRATCH.userProperty(TIMESTAMP_PROPERTY, String(message.timestampMs));
     if (kept?.timeMs !== undefined) SCRATCH.userProperty(RECORD_TIME_PROPERTY, String(kept.timeMs));
     if (kept?.waitedMs !== undefined) SCRATCH.userProperty(WAITED_PROPERTY, String(kept.waitedMs));
     return SCRATCH;
@@ -74,6 +91,13 @@ export class PerClientState {
     if (this.#aliases === undefined || perClient.omitsTopic || this.#aliases.next === 0) return;
     if (mayHaveAlias(message)) this.#aliases.assign(topicKey(message));
   }
+}
+
+function statesTime({ properties, propertiesLength }: MessageView): boolean {
+  return (
+    propertiesLength > TIMESTAMP_START.length &&
+    properties.subarray(0, propertiesLength).includes(TIMESTAMP_START)
+  );
 }
 
 function mayHaveAlias({ topic }: MessageView): boolean {

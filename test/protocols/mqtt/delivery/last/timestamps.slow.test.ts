@@ -1,0 +1,69 @@
+// Last values and replays carry the time of their record.
+import { expect, test } from 'vitest';
+import { publish, subscribe } from '../../../../helpers/mqtt-operations.ts';
+import { start } from './fixture.ts';
+
+const YESTERDAY_MS = Date.now() - 86_400_000;
+const timeOf = ({ properties }) => properties?.userProperties?.['polylog.timestamp'];
+
+async function withReading() {
+  const hub = await start();
+  const producer = await hub.producer();
+  await producer.send({ topic: 'a', messages: [{ key: 'a/1', value: '90', timestamp: `${YESTERDAY_MS}` }] });
+  return hub;
+}
+
+test.each(['$last/', '$replay/earliest/'])(
+  '%s dates stored messages, and leaves live ones alone',
+  async (prefix) => {
+    const hub = await withReading();
+    const stated = '2026-01-01T00:00:00Z';
+    await hub.publish({ 'a/2': '1' }, { properties: { userProperties: { 'polylog.timestamp': stated } } });
+    await hub.publish({ 'a/3': '1' }, { retain: true });
+    const { timestampMs } = (await hub.page('a/3')).items[0];
+    for (const qos of [0, 1]) {
+      const client = await hub.connect();
+      await subscribe(client, { topic: `${prefix}a/#`, qos });
+      const times = new Set();
+      // A replay also gets the retained message.
+      for (let left = prefix === '$last/' ? 3 : 4; left > 0; left--) {
+        const packet = await client.expect('publish');
+        times.add(`${packet.topic} ${timeOf(packet)}`);
+      }
+      expect(times).toEqual(new Set([`a/1 ${YESTERDAY_MS}`, `a/2 ${stated}`, `a/3 ${timestampMs}`]));
+      if (qos === 0) continue;
+      await hub.publish({ 'a/4': 'live' });
+      expect(timeOf(await client.expect('publish'))).toBeUndefined();
+    }
+    const ordinary = await hub.connect();
+    await subscribe(ordinary, 'a/#');
+    expect(timeOf(await ordinary.expect('publish'))).toBeUndefined();
+  },
+);
+
+test.each(['$last/', '$replay/earliest/'])('%s dates a message that is sent again', async (prefix) => {
+  const hub = await withReading();
+  const session = { clientId: 'service', clean: false, properties: { sessionExpiryInterval: 600 } };
+  const client = await hub.connect(session);
+  await subscribe(client, `${prefix}a/#`);
+  await client.expect('publish');
+  const again = await (await hub.connect(session)).expect('publish');
+  expect([again.dup, timeOf(again)]).toEqual([true, `${YESTERDAY_MS}`]);
+});
+
+test('a client with a small Maximum Packet Size gets the value without the time', async () => {
+  const hub = await withReading();
+  const client = await hub.connect({ properties: { maximumPacketSize: 40 } });
+  await subscribe(client, '$last/a/#');
+  const packet = await client.expect('publish');
+  expect([`${packet.payload}`, timeOf(packet)]).toEqual(['90', undefined]);
+});
+
+test("a service that copies the properties gives its result the reading's time", async () => {
+  const hub = await withReading();
+  const service = await hub.connect();
+  await subscribe(service, '$last/a/#');
+  const { properties } = await service.expect('publish');
+  await publish(service, 'b/1', { payload: '194', properties });
+  expect((await hub.page('b/1')).items).toMatchObject([{ value: '194', timestampMs: YESTERDAY_MS }]);
+});
