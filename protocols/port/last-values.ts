@@ -41,6 +41,9 @@ export interface LastValueQuery {
   readonly after?: string | undefined;
   /** A case-insensitive substring of the topic. */
   readonly search?: string | undefined;
+  /** Inclusive and exclusive bounds on the time since {@link MqttLastValues.arrivalMs}. */
+  readonly ageMsMin?: number | undefined;
+  readonly ageMsMax?: number | undefined;
   readonly limit: number;
   /** Ends the search early, with an incomplete result. */
   isCancelled?(): boolean;
@@ -72,6 +75,8 @@ export interface MqttLastValues {
    * those below it. Compaction may have removed a value's record, which only {@link read} detects.
    */
   find(query: LastValueQuery): Promise<LastValue[]>;
+  /** When the value arrived at this hub, whatever its timestamp. A record of an old release has only that. */
+  arrivalMs(value: LastValue): number;
   /**
    * Visits the records that still exist, in log order. The cursor is valid only during the call.
    * @param read replaces `Partition.read`

@@ -10,6 +10,7 @@ import type {
   RetainedLastValue,
   ValueDecoder,
 } from '../../../protocols/port/index.ts';
+import { parseDuration } from '../../../storage/base/time-spec.ts';
 import {
   copyEncodedRecord,
   encodedValue,
@@ -42,6 +43,9 @@ const itemSchema = z
   .strictObject({
     topic: z.string().meta({ description: 'The MQTT topic.' }),
     timestampMs: milliseconds,
+    arrivalMs: milliseconds.meta({
+      description: 'When the message arrived, whatever its timestamp. Its age counts from here.',
+    }),
     value: z.string(),
     valueEncoding: textEncoding,
     decodedValue: decodedSchema.optional(),
@@ -67,7 +71,7 @@ const pageSchema = z
 export type LastValueItem = z.output<typeof itemSchema>;
 export type LastValuePage = z.output<typeof pageSchema>;
 
-type Message = RetainedLastValue & Pick<LastValueItem, 'retain'>;
+type Message = RetainedLastValue & Pick<LastValueItem, 'retain' | 'arrivalMs'>;
 
 export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
   const requests = new ConcurrencyLimit(target.hub, 'last value requests', REQUESTS_MAX);
@@ -85,6 +89,16 @@ export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits:
           .max(65_535)
           .optional()
           .meta({ description: 'An MQTT topic filter. Default: #.' }),
+        olderThan: z
+          .string()
+          .max(64)
+          .optional()
+          .meta({ description: 'Only topics that have been silent for this long, such as `10m`.' }),
+        newerThan: z
+          .string()
+          .max(64)
+          .optional()
+          .meta({ description: 'Only topics with a message within this time.' }),
         decode: z
           .enum(['text'])
           .optional()
@@ -97,7 +111,8 @@ export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits:
     },
     handler: async (request, reply) => {
       const { principal } = request;
-      const { filter = '#', valueEncoding, decode, ...paging } = request.query;
+      const { filter = '#', valueEncoding, decode, olderThan, newerThan, ...paging } = request.query;
+      const ages = { ageMsMin: parseAge('olderThan', olderThan), ageMsMax: parseAge('newerThan', newerThan) };
       const messaging = requireMessaging(target);
       const { lastValues } = messaging;
       checkRequest(messaging, filter);
@@ -107,14 +122,24 @@ export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits:
       try {
         const gap = await lastValues.refresh(filter);
         const isCancelled = () => reply.raw.destroyed;
-        const found = await lastValues.find({ ...names, filter, principal, limit: limit + 1, isCancelled });
+        const found = await lastValues.find({
+          ...names,
+          ...ages,
+          filter,
+          principal,
+          limit: limit + 1,
+          isCancelled,
+        });
         let page = withinPageSize(found.slice(0, limit));
         const reader = new RecordReader(target.hub, limits, request, reply.raw);
         const items = new Map<LastValue, LastValueItem>();
         const records = new Map<LastValue, EncodedRecord>();
         let bytes = 0;
-        const add = (value: LastValue, message: Message) => {
-          items.set(value, toItem(value, message, valueEncoding));
+        const add = (value: LastValue, message: Omit<Message, 'arrivalMs'>) => {
+          items.set(
+            value,
+            toItem(value, { ...message, arrivalMs: lastValues.arrivalMs(value) }, valueEncoding),
+          );
           bytes += sizeOf(value);
           memoryOf(request).hold('response', bytes);
         };
@@ -206,6 +231,15 @@ function checkRequest({ lastValues, retained }: MessagingDirectory, filter: stri
     throw new AdminError('invalid_request', `filter: ${problem}`, { field: 'filter' });
 }
 
+function parseAge(field: string, text: string | undefined): number | undefined {
+  const ageMs = text === undefined ? undefined : parseDuration(text);
+  if (text === undefined || ageMs !== undefined) return ageMs;
+  throw new AdminError('invalid_request', `${field}: ${JSON.stringify(text)} is not a duration`, {
+    field,
+    hint: 'write a unit, such as 90s, 10m or 2d',
+  });
+}
+
 function sizeOf({ topic, valueBytes }: LastValue): number {
   return topic.length + valueBytes;
 }
@@ -221,13 +255,14 @@ function withinPageSize(values: readonly LastValue[]): readonly LastValue[] {
 
 function toItem(
   { topic, partition, offset, timestampMs }: LastValue,
-  { payload, qos, retain, expired }: Message,
+  { payload, qos, retain, expired, arrivalMs }: Message,
   preferredEncoding: TextEncoding | undefined,
 ): LastValueItem {
   const { text, encoding } = bytesToText(payload, preferredEncoding);
   return {
     topic,
     timestampMs,
+    arrivalMs,
     value: text,
     valueEncoding: encoding,
     bytes: payload.length,

@@ -5,8 +5,9 @@ import { AdminError } from '../http/errors.ts';
 import type { SeriesRequest } from '../series/request.ts';
 import { badData } from './errors.ts';
 import { Evaluation, labeller } from './evaluation.ts';
+import { selectedValues } from './last-values.ts';
 import type { OutputSeries } from './output-series.ts';
-import { METRIC, parseExpression, parsePrometheusDuration, SELECTORS_MAX } from './promql.ts';
+import { AGE_METRIC, METRIC, parseExpression, parsePrometheusDuration, SELECTORS_MAX } from './promql.ts';
 import { Scans } from './scans.ts';
 import { Selector } from './selector.ts';
 import { ONE_BUCKET, type Steps, TIME_MS_MAX } from './windows.ts';
@@ -14,7 +15,6 @@ import { ONE_BUCKET, type Steps, TIME_MS_MAX } from './windows.ts';
 /** Prometheus's own limit, which Grafana respects. */
 const STEPS_MAX = 11_000;
 const INDEXED_TOPICS_MAX = 100_000;
-const INDEX_PAGE_TOPICS = 10_000;
 /** Lists of labels fill menus, so they stop early. */
 const LISTING_TIMEOUT_MS = 5000;
 const LISTING_RANGE_MS = 3_600_000;
@@ -53,7 +53,16 @@ export class PrometheusCall {
         return this.#array(['__name__', 'field', 'topic']);
       case 'metadata':
         return [
-          JSON.stringify({ [METRIC]: [{ type: 'gauge', help: 'A reading in an MQTT message.', unit: '' }] }),
+          JSON.stringify({
+            [METRIC]: [{ type: 'gauge', help: 'A reading in an MQTT message.', unit: '' }],
+            [AGE_METRIC]: [
+              {
+                type: 'gauge',
+                help: "The time since an MQTT topic's last message arrived. Instant queries only.",
+                unit: 'seconds',
+              },
+            ],
+          }),
         ];
       case 'query_exemplars':
         return ['[]'];
@@ -72,14 +81,18 @@ export class PrometheusCall {
     if (expression.kind === 'scalar' && isInstant)
       return [`{"resultType":"scalar","result":${sample(steps.startMs, expression.value)}}`];
     const scans = new Scans(this.#request);
-    const list = await new Evaluation(scans, steps).evaluate(expression);
+    const list = await new Evaluation(scans, steps, isInstant ? this.#nowMs : undefined).evaluate(expression);
     for (const warning of scans.warnings) this.#warnings.add(warning);
     return samples(list, steps, isInstant);
   }
 
   async #labelValues(label: string): Promise<string[]> {
     const selectors = this.#selectors();
-    if (label === '__name__') return selectors.some(({ isEmpty }) => !isEmpty) ? [METRIC] : [];
+    if (label === '__name__') {
+      const isAll = !this.#parameters.has('match[]');
+      const names = selectors.flatMap(({ isEmpty, isAge }) => (isEmpty ? [] : isAge ? AGE_METRIC : METRIC));
+      return isAll ? [AGE_METRIC, METRIC] : [...new Set(names)].sort();
+    }
     if (label !== 'topic' && label !== 'field') return [];
     const indexed = label === 'topic' ? await this.#indexedTopics(selectors) : undefined;
     const values = new Set(indexed ?? (await this.#list(selectors)).map((labels) => labels[label] ?? ''));
@@ -89,8 +102,7 @@ export class PrometheusCall {
 
   /** Topics from the index of last values, whatever their age and payload. Undefined if the index cannot answer. */
   async #indexedTopics(selectors: readonly Selector[]): Promise<string[] | undefined> {
-    const { messaging, principal } = this.#request;
-    const lastValues = messaging?.lastValues;
+    const lastValues = this.#request.messaging?.lastValues;
     const [selector] = selectors;
     const isSimple = selectors.length === 1 && selector?.filters.length === 1 && !selector.restrictsFields;
     if (
@@ -100,22 +112,14 @@ export class PrometheusCall {
       (await lastValues.refresh(selector.filters[0])) !== undefined
     )
       return undefined;
-    const query = { filter: selector.filters[0]!, principal, limit: INDEX_PAGE_TOPICS };
     const topics: string[] = [];
-    for (let after: string | undefined; !this.#request.isAbandoned;) {
-      const page = await lastValues.find({ ...query, after });
-      for (const { topic } of page) {
-        await this.#request.waitForTurn();
-        if (selector.acceptsTopic(topic)) topics.push(topic);
-      }
-      if (topics.length > INDEXED_TOPICS_MAX) {
-        this.#warnings.add(
-          `partial result: more than ${INDEXED_TOPICS_MAX} topics match; use a narrower pattern`,
-        );
-        return topics.slice(0, INDEXED_TOPICS_MAX);
-      }
-      if (page.length < INDEX_PAGE_TOPICS) break;
-      after = page.at(-1)!.topic;
+    for await (const page of selectedValues(this.#request, lastValues, selector)) {
+      topics.push(...page.map(({ topic }) => topic));
+      if (topics.length <= INDEXED_TOPICS_MAX) continue;
+      this.#warnings.add(
+        `partial result: more than ${INDEXED_TOPICS_MAX} topics match; use a narrower pattern`,
+      );
+      return topics.slice(0, INDEXED_TOPICS_MAX);
     }
     return selector.hasSkipped ? undefined : topics;
   }
@@ -126,7 +130,10 @@ export class PrometheusCall {
     const range = { fromMs: this.#time('start', Math.max(0, endMs - LISTING_RANGE_MS)), toMs: endMs + 1 };
     const found = new Map<string, Series>();
     const scans = new Scans(this.#request);
-    for (const selector of selectors.filter(({ isEmpty }) => !isEmpty)) {
+    const aged = new Set<string>();
+    for (const selector of selectors.filter(({ isAge }) => isAge))
+      for (const topic of (await scans.arrivals(selector)).keys()) aged.add(topic);
+    for (const selector of selectors.filter(({ isEmpty, isAge }) => !isEmpty && !isAge)) {
       const result = await scans.run(selector, { range, grid: ONE_BUCKET, timeoutMs: LISTING_TIMEOUT_MS });
       if (result.partial !== undefined) this.#warnings.add(`partial result: ${result.partial.message}`);
       if (selector.hasSkipped)
@@ -134,7 +141,7 @@ export class PrometheusCall {
       for (const series of scans.keep(result)) found.set(`${series.topic}\0${series.field}`, series);
     }
     const list = [...found.values()];
-    return list.map(labeller(list));
+    return [...[...aged].map((topic) => ({ __name__: AGE_METRIC, topic })), ...list.map(labeller(list))];
   }
 
   #selectors(): Selector[] {

@@ -2,18 +2,20 @@
 // computed one series at a time, as the response is sent.
 import { seriesKey } from '../series/previous.ts';
 import { resolveResets } from './counter-resets.ts';
-import { ExecutionError } from './errors.ts';
+import { badData, ExecutionError } from './errors.ts';
 import { fieldLabel } from './field-label.ts';
 import { findHeld } from './held-values.ts';
 import { combine, type MatchGroup, matchKey } from './matching.ts';
 import { type Computation, type Labels, type OutputSeries, withoutName } from './output-series.ts';
-import { type Aggregate, type Expression, METRIC, type WindowFunction } from './promql.ts';
+import { AGE_METRIC, type Aggregate, type Expression, METRIC, type WindowFunction } from './promql.ts';
 import type { Scans } from './scans.ts';
 import { Selector } from './selector.ts';
 import { evaluateWindows, type StepSeries, type Steps, scanOf, stepCount, type Values } from './windows.ts';
 
 /** A selector gives the last reading within this time, except of a Sparkplug metric. */
 const LOOKBACK_MS = 5 * 60_000;
+/** An alert rule is evaluated for a time slightly in the past, and by another machine's clock. */
+const AGE_DELAY_MS_MAX = 5 * 60_000;
 /** Series times steps, per selector. It bounds the time of the evaluation. */
 const SAMPLES_MAX = 20_000_000;
 
@@ -32,8 +34,11 @@ const REDUCERS: Readonly<Record<Aggregate, (total: number, value: number) => num
 export class Evaluation {
   readonly #scans: Scans;
   readonly #steps: Steps;
+  readonly #nowMs: number | undefined;
 
-  constructor(scans: Scans, steps: Steps) {
+  /** @param nowMs the hub's time, for an instant query */
+  constructor(scans: Scans, steps: Steps, nowMs: number | undefined) {
+    this.#nowMs = nowMs;
     this.#scans = scans;
     this.#steps = steps;
   }
@@ -64,11 +69,22 @@ export class Evaluation {
   }
 
   async #selector(selector: Selector): Promise<OutputSeries[]> {
+    if (selector.isAge) return this.#ages(selector);
     const partitions = await this.#scans.sparkplugPartitions(selector);
     const part = partitions.length > 0 ? 'others' : undefined;
     const recent = await this.#read(selector, 'last_over_time', LOOKBACK_MS, part);
     const held = part === undefined ? [] : await findHeld(this.#scans, selector, this.#steps, partitions);
     return this.#output(held.length === 0 ? recent : joinSeries(recent, held), true);
+  }
+
+  async #ages(selector: Selector): Promise<OutputSeries[]> {
+    const timeMs = this.#steps.startMs;
+    if (this.#nowMs === undefined || timeMs < this.#nowMs - AGE_DELAY_MS_MAX)
+      throw badData(`${AGE_METRIC} has no history; use an instant query of the present time`);
+    return this.#map(await this.#scans.arrivals(selector), ([topic, arrivalMs]) => ({
+      labels: { __name__: AGE_METRIC, topic },
+      compute: () => afterPause(() => [Math.max(0, timeMs - arrivalMs) / 1000]),
+    }));
   }
 
   async #window({ matchers, name, rangeMs }: Node<'window'>): Promise<OutputSeries[]> {
@@ -152,7 +168,7 @@ export class Evaluation {
   }
 
   async #unless({ left, right }: Node<'unless'>): Promise<OutputSeries[]> {
-    // There is one metric, so series also differ without their name.
+    // A selector has one metric, so series also differ without their name.
     const keyOf = ({ labels }: OutputSeries): string => JSON.stringify(withoutName(labels));
     const list = await this.evaluate(left);
     const others = new Map<string, OutputSeries>();

@@ -4,6 +4,7 @@ import { badData } from './errors.ts';
 import { COMPARISON, OPERATORS, POWER, UNLESS } from './operators.ts';
 
 export const METRIC = 'mqtt_value';
+export const AGE_METRIC = 'mqtt_age_seconds';
 export const SELECTORS_MAX = 8;
 const MATCHERS_MAX = 16;
 /** Bounds the depth of recursion, and the work per sample. */
@@ -104,6 +105,13 @@ export function parseExpression(text: string): Expression {
   const expression = parseBinary(tokens, UNLESS);
   tokens.expect('');
   return expression;
+}
+
+/** Ages come from an index that slows writes once it is in use, so only their exact name selects them. */
+export function metricOf(matchers: readonly Matcher[]): typeof METRIC | typeof AGE_METRIC {
+  const isAge = ({ label, operator, value }: Matcher) =>
+    label === '__name__' && operator === '=' && value === AGE_METRIC;
+  return matchers.some(isAge) ? AGE_METRIC : METRIC;
 }
 
 /** Parses `1h30m`, or seconds, to whole milliseconds. Undefined unless the result is positive. */
@@ -243,6 +251,8 @@ function parseCall(tokens: Tokens): Expression {
   if (NAME.test(tokens.peek()) && tokens.peek(1) === '(')
     throw unsupported(`nested function "${tokens.peek()}"`);
   const matchers = parseSelector(tokens);
+  if (metricOf(matchers) === AGE_METRIC)
+    throw badData(`${AGE_METRIC} has no history, so "${name}" cannot take it`);
   tokens.expect('[');
   const range = tokens.take();
   const rangeMs = parsePrometheusDuration(range);

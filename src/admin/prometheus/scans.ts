@@ -5,6 +5,7 @@ import type { Grid, Selection, TimeRange } from '../../series/query.ts';
 import type { ResultLimits, Series, SeriesResult } from '../../series/result.ts';
 import { type SeriesRequest, TIMEOUT_MS } from '../series/request.ts';
 import { ExecutionError } from './errors.ts';
+import { findArrivals } from './last-values.ts';
 import type { Selector } from './selector.ts';
 
 const SERIES_MAX = 100_000;
@@ -56,11 +57,7 @@ export class Scans {
   ): Promise<SeriesResult> {
     const result = await this.run(selector, scan);
     this.check(result);
-    if (selector.hasSkipped)
-      throw new ExecutionError(
-        'execution',
-        'some topics are too long for this pattern; simplify the pattern',
-      );
+    requireAllMatched(selector);
     this.#keptBytes += result.byteLength;
     return result;
   }
@@ -74,6 +71,19 @@ export class Scans {
   /** The partitions in which the selector can match Sparkplug messages. @throws AdminError */
   async sparkplugPartitions({ filters, isEmpty }: Selector): Promise<readonly Partition[]> {
     return isEmpty ? [] : this.#request.withSparkplug(filters, await this.#request.partitionsOf(filters));
+  }
+
+  /** When each selected topic's last value arrived. @throws AdminError */
+  async arrivals(selector: Selector): Promise<Map<string, number>> {
+    const arrivals = await findArrivals(this.#request, selector, this.#seriesLeft);
+    requireAllMatched(selector);
+    this.#keptBytes += arrivals.size * POINTS_PER_SERIES * POINT_BYTES;
+    this.#request.hold(this.#keptBytes);
+    return arrivals;
+  }
+
+  get #seriesLeft(): number {
+    return Math.min(SERIES_MAX, Math.floor(this.pointsLeft / POINTS_PER_SERIES));
   }
 
   /** Counts the result against the limits of the later scans. */
@@ -96,7 +106,7 @@ export class Scans {
       accepts: (topic: string, field: string) => filter.accepts(topic, field),
       isOrdered,
       usesTimes,
-      seriesMax: Math.min(SERIES_MAX, Math.floor(this.pointsLeft / POINTS_PER_SERIES)),
+      seriesMax: this.#seriesLeft,
       pointsMax: this.pointsLeft,
       timeoutMs: timeoutMs ?? TIMEOUT_MS - request.scanMs,
     };
@@ -106,6 +116,11 @@ export class Scans {
   waitForTurn(): Promise<void> | undefined {
     return this.#request.waitForTurn();
   }
+}
+
+function requireAllMatched({ hasSkipped }: { readonly hasSkipped?: boolean }): void {
+  if (hasSkipped)
+    throw new ExecutionError('execution', 'some topics are too long for this pattern; simplify the pattern');
 }
 
 /** Alerts ignore warnings, so a result that may lack a valid reading is an error. @throws ExecutionError */

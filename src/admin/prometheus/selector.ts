@@ -4,7 +4,7 @@ import { FILTERS_MAX } from '../series/schemas.ts';
 import { badData } from './errors.ts';
 import { fieldLabel, fieldsOfLabel } from './field-label.ts';
 import { ANY_TEXT, compilePattern, literalPattern, type Pattern, type Prefix } from './pattern.ts';
-import { type Matcher, METRIC } from './promql.ts';
+import { AGE_METRIC, type Matcher, metricOf } from './promql.ts';
 
 /** A scan tests every topic once per block, so the results for a whole fleet should fit. */
 const CACHED_BYTES_MAX = 2 * 1024 * 1024;
@@ -19,6 +19,7 @@ interface Test extends Pattern {
 }
 
 export class Selector {
+  readonly isAge: boolean;
   readonly filters: readonly string[];
   readonly fields: readonly string[];
   /** Whether the matchers of labels other than `topic` and `field` exclude every series. */
@@ -37,6 +38,8 @@ export class Selector {
       isNegated: operator.startsWith('!'),
       hasQuotes: value.includes('"'),
     }));
+    const metric = metricOf(matchers);
+    this.isAge = metric === AGE_METRIC;
     const topicTests = tests.filter(({ label }) => label === 'topic');
     const fieldTests = tests.filter(({ label }) => label === 'field');
     this.restrictsFields = fieldTests.length > 0;
@@ -47,8 +50,10 @@ export class Selector {
       ),
     );
     this.isEmpty = tests
-      .filter(({ label }) => label !== 'topic' && label !== 'field')
-      .some((test) => !this.#passes(test, test.label === '__name__' ? METRIC : ''));
+      .filter(({ label }) => label !== 'topic' && (label !== 'field' || this.isAge))
+      .some((test) => !this.#passes(test, test.label === '__name__' ? metric : ''));
+    if (this.isAge && this.isEmpty && this.restrictsFields)
+      throw badData(`${AGE_METRIC} has no label "field"; select the devices by topic`);
     const wildcard = matchers.find(
       ({ label, operator, value }) => label === 'topic' && operator === '=' && /[+#]/.test(value),
     );

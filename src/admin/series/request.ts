@@ -106,6 +106,11 @@ export class SeriesRequest {
     return partitions;
   }
 
+  /** @throws AdminError invalid_request */
+  requirePlainFilter(filter: string): void {
+    requirePlainFilter(this.#context.target.hub, filter, 'filter');
+  }
+
   /** Waits longer, but only for these partitions' topics. Returns the partitions whose ends may be outdated. */
   async #confirm(partitions: readonly Partition[]): Promise<Partition[]> {
     const { cluster, clock } = this.#context.target.hub;
@@ -124,7 +129,7 @@ export class SeriesRequest {
     const { principal } = this;
     const names = new Set<string>();
     for (const filter of filters) {
-      requirePlainFilter(hub, filter, 'filter');
+      this.requirePlainFilter(filter);
       for (const { topic } of hub.mapping.topicsFor(filter)) names.add(topic);
     }
     if (!filters.some((filter) => hub.access.allowsSubscription(principal, filter)))
@@ -181,9 +186,14 @@ export class SeriesRequest {
     for (;;) {
       const result = await this.#tryRun(query, keptBytes);
       if (result !== undefined) return result;
-      memoryOf(this.#request).hold('decoding', keptBytes);
+      this.hold(keptBytes);
       await this.#context.limits.seriesResults.wait(this.#holder, keptBytes);
     }
+  }
+
+  /** Reports the memory of the results that the caller keeps. */
+  hold(bytes: number): void {
+    memoryOf(this.#request).hold('decoding', bytes);
   }
 
   /** Returns undefined if the result outgrew the free memory. A paused scan would block its owner's other scans. */

@@ -9,6 +9,11 @@ import {
   queryString,
 } from '../subcommands.ts';
 
+interface LastOptions extends AdminOptions {
+  readonly olderThan?: string;
+  readonly newerThan?: string;
+}
+
 interface SparkplugPayload {
   readonly values: Readonly<Record<string, unknown>>;
   readonly metrics: readonly {
@@ -34,15 +39,19 @@ export function addLastCommand(cli: CommandLine): void {
   const { io } = cli;
   addAdminCommand(cli.program, 'last', 'show the newest message of each MQTT topic that matches a filter', [
     "last 'garden/#'",
+    "last 'plant/+/temp' --older-than 10m",
     "last 'plant/+/temp' --output json | jq -r .value",
   ])
     .argument('[filter]', 'topic filter', '#')
+    .option('--older-than <duration>', 'only topics that have been silent for this long')
+    .option('--newer-than <duration>', 'only topics with a message within this time')
     .action(
-      adminAction(cli, async (admin, options: AdminOptions, filter: string) => {
+      adminAction(cli, async (admin, options: LastOptions, filter: string) => {
+        const { olderThan, newerThan } = options;
         const reasons = new Set<string>();
         let isEmpty = true;
         const items = admin.items<LastValueItem, LastValuePage>(
-          `/api/v1/mqtt/last-values${queryString({ filter, decode: 'text' })}`,
+          `/api/v1/mqtt/last-values${queryString({ filter, olderThan, newerThan, decode: 'text' })}`,
           (page) => {
             isEmpty &&= page.items.length === 0;
             for (const { decodedValue } of page.items)
@@ -58,11 +67,11 @@ export function addLastCommand(cli: CommandLine): void {
           ({ topic, timestampMs, ...payload }) => [
             topic,
             formatTime(timestampMs),
-            timestampMs < 0 ? null : formatAge(Date.now() - timestampMs),
+            payload.arrivalMs < 0 ? null : formatAge(Date.now() - payload.arrivalMs),
             formatValue(payload),
           ],
         );
-        if (isEmpty && !filter.endsWith('#'))
+        if (isEmpty && (olderThan ?? newerThan) === undefined && !filter.endsWith('#'))
           io.err(`No topic matches '${filter}'. For the topics below it, use '${filter}/#'.\n`);
         for (const reason of reasons)
           io.err(`warning: values may be missing or outdated: ${WARNINGS[reason] ?? reason}\n`);

@@ -279,7 +279,7 @@ it('lists labels, their values and series', async () => {
   const range = { start: new Date(T0).toISOString(), end: T0 / 1000 + 60 };
   const data = async (path, parameters = {}) => (await get(path, { ...range, ...parameters })).body.data;
   expect(await data('labels')).toEqual(['__name__', 'field', 'topic']);
-  expect(await data('label/__name__/values')).toEqual(['mqtt_value']);
+  expect(await data('label/__name__/values')).toEqual(['mqtt_age_seconds', 'mqtt_value']);
   expect(await data('label/topic/values')).toEqual(['plant/7/temp', 'plant/8/"pump"', 'plant/8/temp']);
   expect(await data('label/topic/values', { limit: 1 })).toEqual(['plant/7/temp']);
   expect(await data('label/field/values', { 'match[]': '{topic="plant/8/temp"}' })).toEqual([

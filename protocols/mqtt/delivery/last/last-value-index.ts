@@ -60,6 +60,8 @@ export interface Search {
   /** Leaves out the records from its end offsets on. */
   readonly cut?: Cut | undefined;
   allows(topic: string, kafkaTopic: string): boolean;
+  /** Tests a topic's last value. */
+  readonly accepts?: ((value: LastValue) => boolean) | undefined;
   /** Its values are left out. */
   readonly predecessor?: Predecessor | undefined;
 }
@@ -279,7 +281,7 @@ export class LastValueIndex {
       if (!isSkipped && matchesName(filter, table.names, nameStart, nameEnd)) {
         steps += STEPS_PER_HIT * rows.length;
         const value = this.#valueOf(table.names.toString('utf8', nameStart, nameEnd), rows, search);
-        if (value !== undefined) values.push(value);
+        if (value !== undefined && search.accepts?.(value) !== false) values.push(value);
       }
       if (values.length < search.limit && steps < STEPS_PER_SLICE) continue;
       search.after = table.names.toString('utf8', nameStart, nameEnd);

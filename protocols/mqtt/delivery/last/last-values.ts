@@ -3,6 +3,7 @@
 import { FairShare } from '../../../../storage/base/fair-share.ts';
 import { nextSlice } from '../../../../storage/base/scheduler.ts';
 import { withDeadline } from '../../../../storage/base/timeout.ts';
+import { messageTimeMs } from '../../../../storage/base/wall-time.ts';
 import { type Owner, ownerOf } from '../../../access/owners.ts';
 import { mappingOf } from '../../../mapping/hub-mapping.ts';
 import { predecessorOf } from '../../../mapping/own-history.ts';
@@ -187,7 +188,14 @@ export class LastValues implements MqttLastValues {
     }
   }
 
-  find({ principal, search, isCancelled, ...query }: LastValueQuery): Promise<LastValue[]> {
+  find({
+    principal,
+    search,
+    isCancelled,
+    ageMsMin,
+    ageMsMax,
+    ...query
+  }: LastValueQuery): Promise<LastValue[]> {
     const { access } = this.#options.hub;
     const text = search?.toLowerCase();
     const allows = (topic: string, kafkaTopic: string) =>
@@ -195,7 +203,18 @@ export class LastValues implements MqttLastValues {
       (!access.enforced || access.allowsMqtt(principal, 'read', topic, kafkaTopic));
     const owner = ownerOf(access, principal);
     const predecessor = predecessorOf(this.#options.hub, owner);
-    return this.search({ ...query, after: query.after, allows, predecessor }, owner, isCancelled);
+    const nowMs = this.#options.hub.clock.now();
+    const hasAge = (value: LastValue): boolean => {
+      const ageMs = Math.max(0, nowMs - this.arrivalMs(value));
+      return ageMs >= (ageMsMin ?? 0) && ageMs < (ageMsMax ?? Number.POSITIVE_INFINITY);
+    };
+    const accepts = (ageMsMin ?? ageMsMax) === undefined ? undefined : hasAge;
+    return this.search({ ...query, after: query.after, allows, accepts, predecessor }, owner, isCancelled);
+  }
+
+  arrivalMs({ stamp, timestampMs }: LastValue): number {
+    const { clock, arrivals } = this.#options.hub;
+    return Math.round(messageTimeMs(clock, stamp > 0 ? arrivals.timeOf(stamp) : timestampMs));
   }
 
   async search(search: Search, owner: Owner, isCancelled?: () => boolean): Promise<LastValue[]> {

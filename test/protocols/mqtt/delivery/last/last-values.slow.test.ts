@@ -41,6 +41,7 @@ test('a quiet topic keeps its value beside a busy one, whichever protocol wrote 
   expect((await hub.page('+/soil')).items).toEqual([
     {
       topic: 'garden/soil',
+      arrivalMs: expect.any(Number),
       timestampMs: expect.any(Number),
       value: '41',
       valueEncoding: 'utf8',
