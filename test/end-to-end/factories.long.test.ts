@@ -171,7 +171,11 @@ it("gives the centre the machines' values through an outage, a rebirth and a dea
   );
 
   await eventually(() => {
-    expect(endpoint.records.map(({ key, value }) => line(key, value.values)).sort()).toEqual(
+    // A request that a skip of the clock has timed out is repeated.
+    const records = new Map(
+      endpoint.records.map((record) => [`${record.partition} ${record.offset}`, record]),
+    );
+    expect([...records.values()].map(({ key, value }) => line(key, value.values)).sort()).toEqual(
       expected(model.messages),
     );
   });

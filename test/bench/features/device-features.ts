@@ -111,6 +111,9 @@ export const DEVICE_FEATURES: Record<string, Feature> = {
       await step.read('PromQL instant', () =>
         hasLength(promql(site, 'last_over_time(mqtt_value{field="celsius"}[2d])'), size),
       );
+      await step.read('PromQL ages', () =>
+        hasLength(promql(site, 'mqtt_age_seconds{topic=~"plant/.+"} >= 0'), size),
+      );
       await step.once('CLI last', () => hasLength(site.cli('last plant/# --json'), size));
       await step.once('CLI sub', () => hasLength(site.cli(`sub $last/plant/# -q 1 -c ${size}`), size));
     },
