@@ -2,6 +2,7 @@
 
 import type { Socket } from 'node:net';
 import { parentPort, workerData } from 'node:worker_threads';
+import { scavengeDeadBuffers } from '../../../storage/base/buffer-scavenger.ts';
 import { reportMissing } from '../../../storage/base/node-internals.ts';
 import { descriptorOf } from '../socket-memory.ts';
 import { type BindOptions, type BoundPort, LOCAL_SOCKETS } from '../socket-source.ts';
@@ -29,6 +30,8 @@ const commands: BatchHandler<Command> = {
 };
 mainThread.on('message', (batch: Batch<Command>) => readBatch(batch, commands));
 reportMissing((field) => events.send({ type: 'internal-missing', field }));
+// `polylog start` exposes the collector, but an embedding program may not.
+if (globalThis.gc !== undefined) scavengeDeadBuffers(() => globalThis.gc!({ type: 'minor' }));
 
 /** Node cannot pause accepting, so only blocking bounds the queue. The main thread never waits for this one. */
 function post(batch: Batch<IoEvent>, transfer: ArrayBuffer[]): void {

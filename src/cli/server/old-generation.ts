@@ -1,6 +1,7 @@
 // Sets how far the heap grows between full garbage collections, because V8's own choice errs both ways. With many
 // devices it lets the heap quadruple. With bulk data it may allow only 8 MiB, which socket read buffers use up at once.
 import { getHeapStatistics } from 'node:v8';
+import { afterFullCollections } from '../../../storage/base/buffer-scavenger.ts';
 import { setV8Option } from './v8-options.ts';
 
 const MIB = 1024 * 1024;
@@ -23,9 +24,6 @@ interface Usage {
   readonly residentBytes: number;
 }
 
-/** Only a full collection finalizes an object. */
-const fullCollections = new FinalizationRegistry<() => void>((callback) => callback());
-
 /** Affects the whole process, so an embedded hub must not call it. An explicit flag takes precedence. */
 export function limitOldGenerationGrowth(memoryBytes: number): void {
   const explicit = process.execArgv.join(' ').replaceAll('_', '-');
@@ -45,9 +43,9 @@ export function limitOldGenerationGrowth(memoryBytes: number): void {
       if (shouldCount !== countsExternal) setV8Option(`--${shouldCount ? '' : 'no-'}${EXTERNAL_FLAG}`);
       countsExternal = shouldCount;
     }
-    fullCollections.register({}, update);
   };
   update();
+  afterFullCollections(update);
 }
 
 export function growthPercent(usedBytes: number): number {

@@ -22,7 +22,7 @@ function oldGenerationBytesMax(heapBytesMax: number): number {
   return Number(/^.*max[-_]old[-_]space[-_]size=(\d+)/.exec(flags)?.[1]) * MIB || heapBytesMax;
 }
 
-type Collector = (options?: { type: 'minor' } | { type: 'major'; flavor: 'last-resort' }) => void;
+type Collector = (...options: [] | [{ type: 'minor' } | { type: 'major'; flavor: 'last-resort' }]) => void;
 
 let gc: Collector | undefined;
 let cgroup: Cgroup | undefined;
@@ -52,16 +52,22 @@ function measureAnonymous(): number {
  * V8 keeps the pages that a collection frees, until it finds the process idle. After a fleet has left, those
  * pages would count as a shortage, and keep the fleet from returning.
  */
-function returnFreedPages(collect: Collector): void {
+function returnFreedPages(): void {
   if (peakHeapPageBytes - getHeapStatistics().total_physical_size < RETURNED_BYTES_MIN) return;
   collect({ type: 'major', flavor: 'last-resort' });
   peakHeapPageBytes = 0;
 }
 
-/** Call before any thread starts, and before {@link PROCESS_MEMORY} collects garbage. */
+/** Call before any thread starts, and before {@link collect}. */
 export function exposeCollector(): void {
   setV8Option('--expose-gc');
 }
+
+/** The function exists only in contexts that are newer than the flag. Without it, garbage waits for V8's own collection. */
+export const collect: Collector = (...options) => {
+  gc ??= (runInNewContext('globalThis.gc') as Collector | undefined) ?? (() => {});
+  gc(...options);
+};
 
 export const PROCESS_MEMORY: ProcessMemory = {
   measure() {
@@ -94,11 +100,9 @@ export const PROCESS_MEMORY: ProcessMemory = {
   },
 
   collectGarbage() {
-    // The function exists only in contexts that are newer than the flag. Without it, garbage waits for V8's own collection.
-    gc ??= (runInNewContext('globalThis.gc') as Collector | undefined) ?? (() => {});
-    gc();
+    collect();
     // V8 frees buffers in the background, and counts them until the next collection has waited for that.
-    gc({ type: 'minor' });
-    returnFreedPages(gc);
+    collect({ type: 'minor' });
+    returnFreedPages();
   },
 };
