@@ -414,7 +414,8 @@ export class Connection
     this.#countInput(false);
   }
 
-  onChunk(chunk: Buffer): void {
+  /** @param whole the socket's chunk, if `chunk` is only its last part */
+  onChunk(chunk: Buffer, whole = chunk): void {
     if (this.#state === 'ending' || this.#state === 'closed') {
       this.#discardInput(chunk);
       return;
@@ -423,14 +424,14 @@ export class Connection
     const { missingBytes } = this.#input;
     if (missingBytes > 0 && missingBytes < chunk.length) {
       this.onChunk(chunk.subarray(0, missingBytes));
-      this.onChunk(chunk.subarray(missingBytes));
+      this.onChunk(chunk.subarray(missingBytes), whole);
       return;
     }
     const nowMs = this.context.hub.clock.now();
     this.pauseMs = Math.min(nowMs - this.receivedAtMs, PAUSE_MS_MAX);
     this.receivedAtMs = nowMs;
     this.context.counters.bytesReceived += chunk.length;
-    this.#input.receive(chunk);
+    this.#input.receive(chunk, whole);
     this.#finalInput?.noteReceived(chunk.length);
     const packetCount = this.#read();
     if (chunk.length <= SMALL_INPUT_BYTES && packetCount <= SMALL_INPUT_PACKETS)

@@ -6,9 +6,11 @@
 import { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
+import { freeBuffer, isWorthFreeing } from '../../storage/base/free-buffer.ts';
 import { noteMissing } from '../../storage/base/node-internals.ts';
 import { SLAB_VIEW_BYTES_MAX, Slabs } from '../../storage/base/slabs.ts';
 import { descriptorOf } from './socket-memory.ts';
+import type { ClientStream } from './socket-source.ts';
 
 const READ_BYTES = 64 * 1024;
 /** Consecutive small chunks after which a socket changes over, for good. Copying bulk input costs more than it saves. */
@@ -39,14 +41,17 @@ const slabs = new Slabs(SLAB_BYTES);
  * Like `stream.on('data', onChunk)`, but `onChunk` must be the only consumer, until the stream has closed. A chunk is never
  * overwritten. Its ArrayBuffer may hold other connections' input, so it must not be transferred.
  * @param onChunk is called with the stream as `this`
- * @param onLentChunk may receive large chunks instead, without a copy. They are overwritten after it returns.
+ * @param onLentChunk may receive large chunks instead, without a copy. They are overwritten or freed after it returns.
  */
 export function readChunks(
-  stream: Duplex,
+  stream: ClientStream,
   onChunk: (this: Duplex, chunk: Buffer) => void,
   onLentChunk?: (chunk: Buffer) => void,
 ): void {
-  stream.on('data', onChunk);
+  // The chunks of other streams may belong to their writer.
+  const ownsChunks = stream instanceof Socket || stream.pollInput !== undefined;
+  const onData = onLentChunk !== undefined && ownsChunks ? lendAndFree(onChunk, onLentChunk) : onChunk;
+  stream.on('data', onData);
   const prototype = Object.getPrototypeOf(stream);
   if (prototype !== Socket.prototype && prototype !== TLSSocket.prototype) return;
   if (!BUFFER_FIELD || !CALLBACK_FIELD) {
@@ -60,7 +65,7 @@ export function readChunks(
     noteMissing('Socket._handle.useUserBuffer');
     return;
   }
-  socket.onChunk = onChunk;
+  socket.onChunk = onData;
   // A write to a TLS socket can decrypt its input at once, which would overwrite a chunk that is lent.
   socket.onLentChunk = prototype === Socket.prototype ? onLentChunk : undefined;
   socket[CALLBACK_FIELD] = onRead;
@@ -70,8 +75,20 @@ export function readChunks(
   stream.resume = Duplex.prototype.resume;
   stream.read = Duplex.prototype.read;
   socket.smallChunks = 0;
-  if (socket.onLentChunk === undefined) socket.on('data', countChunk);
+  // The count comes first, because the consumer may free the chunk.
+  if (socket.onLentChunk === undefined) socket.prependListener('data', countChunk);
   else changeOver(socket);
+}
+
+function lendAndFree(
+  onChunk: (this: Duplex, chunk: Buffer) => void,
+  onLentChunk: (chunk: Buffer) => void,
+): typeof onChunk {
+  return function (chunk) {
+    if (!isWorthFreeing(chunk)) return onChunk.call(this, chunk);
+    onLentChunk(chunk);
+    freeBuffer(chunk);
+  };
 }
 
 function changeOver(socket: DirectSocket): void {

@@ -1,8 +1,28 @@
-// Frees a buffer without waiting for the garbage collector. The codecs return a new buffer from every call, and V8
+// Frees a buffer without waiting for the garbage collector. Sockets and codecs return a new buffer from every call, and V8
 // answers each 8 to 64 MiB of such garbage with a full collection, which stops the thread for milliseconds.
+
+/** Smaller buffers are cheaper to leave to the garbage collector. */
+const FREED_BYTES_MIN = 8 * 1024;
 
 /** Leaves `bytes` and every other view of its memory empty. Ignores a view of part of an allocation, such as Node's pool. */
 export function freeBuffer(bytes: Uint8Array | Int32Array): void {
   if (bytes.length > 0 && bytes.byteLength === bytes.buffer.byteLength)
     (bytes.buffer as ArrayBuffer).transfer(0);
+}
+
+/** Whether `bytes` is a whole allocation, and large enough that {@link freeBuffer} pays. */
+export function isWorthFreeing(bytes: Uint8Array): boolean {
+  return bytes.length >= FREED_BYTES_MIN && bytes.length === bytes.buffer.byteLength;
+}
+
+/** Wraps the callback of a write of `bytes`. After an error the kernel may still hold them, so they are not freed. */
+export function freeWhenWritten(
+  bytes: Uint8Array,
+  onWritten?: (error?: Error | null) => void,
+): typeof onWritten {
+  if (!isWorthFreeing(bytes)) return onWritten;
+  return (error) => {
+    if (!error) freeBuffer(bytes);
+    onWritten?.(error);
+  };
 }

@@ -2,6 +2,7 @@
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { pollSockets } from '../../../storage/base/event-loop.ts';
+import { freeWhenWritten } from '../../../storage/base/free-buffer.ts';
 import { noteWindow, slicePackets } from '../packet-slices.ts';
 import { LOCAL_SOCKETS } from '../socket-source.ts';
 import { setTcpKeepalive } from '../tcp-keepalive.ts';
@@ -64,7 +65,8 @@ export class SocketRelay {
 
   write(bytes: Buffer): void {
     const stream = this.#stream;
-    stream.write(stream.writableLength === 0 ? bytes : detached(bytes));
+    const chunk = stream.writableLength === 0 ? bytes : detached(bytes);
+    stream.write(chunk, freeWhenWritten(chunk));
   }
 
   handle(command: SocketCommand): void {

@@ -2,6 +2,7 @@
 // Buffered writes are sent as one frame.
 import { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
+import { freeWhenWritten } from '../../../storage/base/free-buffer.ts';
 
 /** Status codes of RFC 6455, section 7.4.1. */
 const CLOSE = { NORMAL: 1000, UNSUPPORTED_DATA: 1003 } as const;
@@ -41,7 +42,8 @@ export class WebSocketStream extends Duplex {
     chunks: readonly { readonly chunk: Buffer }[],
     callback: (error?: Error | null) => void,
   ): void {
-    this.webSocket.send(Buffer.concat(chunks.map(({ chunk }) => chunk)), callback);
+    const message = Buffer.concat(chunks.map(({ chunk }) => chunk));
+    this.webSocket.send(message, freeWhenWritten(message, callback));
   }
 
   override _final(callback: (error?: Error | null) => void): void {

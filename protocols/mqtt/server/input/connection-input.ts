@@ -1,7 +1,13 @@
 // The input that a connection has received but not handled: its buffer, the read-ahead behind it, and a large packet's turn.
+//
+// Large input is freed once it has been handled, so a handler must copy what it keeps. Only a publish that awaits its answer
+// may keep a view, for a retry.
+import { isWorthFreeing } from '../../../../storage/base/free-buffer.ts';
+import type { ConnectionSlot } from '../../../net/connection-slots.ts';
 import type { Context } from '../../client.ts';
 import type { Cause } from '../../fleet/devices/departure.ts';
 import type { Session } from '../../sessions/live/session.ts';
+import type { PublishFlow } from '../../sessions/publish/publish-flow.ts';
 import type { Output } from '../../wire/output/output.ts';
 import { containsQos0Publish, isQos0Publish } from '../../wire/packets/framing.ts';
 import { InputBuffer } from '../../wire/packets/input-buffer.ts';
@@ -12,6 +18,9 @@ import { UnhandledInput } from './unhandled-input.ts';
 interface InputHost extends SlowSender {
   readonly context: Context;
   readonly session: Session | undefined;
+  readonly publishes: PublishFlow | undefined;
+  /** Undefined for a stream of an embedding program, whose chunks are not the hub's to free. */
+  readonly slot: ConnectionSlot | undefined;
   readonly output: Output;
 }
 
@@ -25,6 +34,8 @@ export class ConnectionInput extends InputBuffer {
   #slowPacket: SlowPacket | undefined;
   /** Undefined until the connection has discarded input, or may have lost some. */
   #unhandled: UnhandledInput | undefined;
+  /** The large allocations that have held input since the last {@link release}, oldest first. */
+  #allocations: Buffer[] | undefined;
 
   constructor(host: InputHost) {
     super();
@@ -60,12 +71,44 @@ export class ConnectionInput extends InputBuffer {
     return packetBytes < SLOW_PACKET.bytesMin ? 0 : Math.max(0, packetBytes - this.length);
   }
 
-  /** Appends a chunk from the socket, behind any input that has been read ahead. */
-  receive(chunk: Buffer): void {
+  /**
+   * Appends a chunk from the socket, behind any input that has been read ahead.
+   * @param whole the socket's chunk, which ends with `chunk`
+   */
+  receive(chunk: Buffer, whole: Buffer): void {
+    this.#track(whole);
     const { readAhead } = this;
     readAhead?.noteReceived(chunk.length);
     if (readAhead?.isActive) readAhead.push(chunk);
     else this.push(chunk);
+  }
+
+  protected override allocate(bytes: number): Buffer {
+    const buffer = super.allocate(bytes);
+    this.#track(buffer);
+    return buffer;
+  }
+
+  /** The handler of CONNECT keeps views of its packet, so input is tracked only afterwards. */
+  #track(buffer: Buffer): void {
+    if (!isWorthFreeing(buffer) || this.#host.publishes === undefined || this.#host.slot === undefined)
+      return;
+    this.#allocations ??= [];
+    this.#allocations.push(buffer);
+  }
+
+  /** Must not be called while a packet is being handled. */
+  override release(): void {
+    super.release();
+    const allocations = this.#allocations;
+    if (allocations === undefined) return;
+    this.#allocations = undefined;
+    // The read-ahead may have views of any of them.
+    if (this.isReadingAhead) return;
+    for (const allocation of allocations) {
+      if (allocation.buffer === this.bytes.buffer) this.#allocations = [allocation];
+      else this.#host.publishes!.freeAfterPending(allocation);
+    }
   }
 
   /** Refills an empty buffer from the read-ahead. Returns whether the buffer has any bytes. */

@@ -1,6 +1,7 @@
 // Tracks a client's publishes until they are stored, and acknowledges them in arrival order. The queue is bounded,
 // which applies backpressure to a client that publishes faster than the disk.
 import { FairQueue } from '../../../../storage/base/fair-queue.ts';
+import { freeBuffer } from '../../../../storage/base/free-buffer.ts';
 import type { Owner } from '../../../access/owners.ts';
 import type { AppendRejected, Published } from '../../../port/index.ts';
 import { isRetriableAppend } from '../../../writes/error-classes.ts';
@@ -90,6 +91,8 @@ interface PublishBatch {
   /** The accepted publishes among `count`, without duplicates, rejects and their copies. */
   appendCount: number;
   bytes: number;
+  /** Input buffers that no later batch refers to. */
+  inputs: Buffer[] | undefined;
   next: PublishBatch | undefined;
   readonly flow: PublishFlow;
   /** The next batch, of any client, that waits for the same log write. */
@@ -187,6 +190,14 @@ export class PublishFlow {
       this.#emptyWaiters ??= [];
       this.#emptyWaiters.push(resolve);
     });
+  }
+
+  /** Frees an input buffer once the pending publishes need no retry from it. {@link WaitingPublishes} has its own copies. */
+  freeAfterPending(input: Buffer): void {
+    const batch = this.#lastBatch;
+    if (batch === undefined) freeBuffer(input);
+    else if (batch.inputs === undefined) batch.inputs = [input];
+    else batch.inputs.push(input);
   }
 
   /** Tracks a publish that has been appended to the log. Here and below, `publish` is undefined at QoS 0. */
@@ -317,6 +328,7 @@ export class PublishFlow {
       count: 1,
       appendCount: 0,
       bytes,
+      inputs: undefined,
       next: undefined,
       flow: this,
       nextWaiting: undefined,
@@ -381,6 +393,7 @@ export class PublishFlow {
         hasCompletedAny = true;
         this.#bytes -= batch.bytes;
         this.#completeBatch(batch, batch.outcome);
+        batch.inputs?.forEach(freeBuffer);
         this.#unstored.remove(batch.bytes);
       }
     } finally {

@@ -51,7 +51,7 @@ export class InputBuffer {
     if (this.#backing !== undefined && this.end + length <= this.#backing.length) return this.#backing;
     const neededBytes = this.length + length;
     const { packetBytes } = this;
-    const grown = Buffer.allocUnsafeSlow(
+    const grown = this.allocate(
       neededBytes <= packetBytes ? Math.min(2 * neededBytes, packetBytes) : 2 * neededBytes - packetBytes,
     );
     this.bytes.copy(grown, 0, this.start, this.end);
@@ -61,13 +61,17 @@ export class InputBuffer {
     return grown;
   }
 
+  protected allocate(bytes: number): Buffer {
+    return Buffer.allocUnsafeSlow(bytes);
+  }
+
   /** Releases consumed memory, so that an idle connection holds little more than its unread bytes. */
   release(): void {
     const unreadBytes = this.end - this.start;
     if (unreadBytes === 0) {
       this.bytes = EMPTY;
     } else if (unreadBytes < this.heldBytes / 2) {
-      const copy = Buffer.allocUnsafeSlow(unreadBytes);
+      const copy = this.allocate(unreadBytes);
       this.bytes.copy(copy, 0, this.start, this.end);
       this.bytes = copy;
     } else {
