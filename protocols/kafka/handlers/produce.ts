@@ -9,7 +9,7 @@
 // `timeoutMs` limits the wait for other replicas. The store's watchdog fails stalled local writes.
 
 import assert from 'node:assert/strict';
-import { freeBuffer } from '../../../storage/base/free-buffer.ts';
+import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
 import { PRODUCER_QUOTAS } from '../../access/quota-wait.ts';
 import type {
   Acks,
@@ -106,8 +106,6 @@ const UNCHECKED_BYTES_MAX = 128 * 1024;
  * copy does not pay for librdkafka's default of 10,000, but 1 MiB can hold 100,000, and more if it is compressed.
  */
 const DRAFT_RECORDS_MIN = 32_768;
-/** Smaller output is cheaper to leave to the garbage collector. */
-const FREED_OUTPUT_BYTES_MIN = 16 * 1024;
 const UNCONFIRMED: AppendRejected = { refused: 'not-leader', message: 'This node may have been deposed.' };
 
 type PartitionData = ProduceRequest['topicData'][number]['partitionData'][number];
@@ -512,7 +510,7 @@ function decompressAndAppend(checkedItem: CheckedItem): Promise<void> | undefine
       if (item.appended) lease.keepUntil(item.appended.acknowledged, recordBytes.length);
       else lease.release();
       // The codecs allocate their output. As garbage, it would cause several full collections per second.
-      if (!state.hasSharedViews && recordBytes.length >= FREED_OUTPUT_BYTES_MIN) freeBuffer(recordBytes);
+      if (!state.hasSharedViews && isWorthFreeing(recordBytes)) freeBuffer(recordBytes);
     };
     const pending = validateAndAppend(checkedItem, recordBytes);
     if (pending === undefined) keep();
@@ -528,7 +526,8 @@ function decompressAndAppend(checkedItem: CheckedItem): Promise<void> | undefine
   };
   try {
     const output = decompressBatch(batch, kafka.settings.decompressedBytesMax, lease);
-    return (output instanceof Promise ? output.then(storeInSlice) : store(output))?.catch(fail);
+    if (output instanceof Promise) return output.then(storeInSlice).catch(fail);
+    return (output.length > UNCHECKED_BYTES_MAX ? storeInSlice(output) : store(output))?.catch(fail);
   } catch (error) {
     return fail(error);
   }

@@ -1,5 +1,6 @@
 // Limits and error handling shared by the compression codecs.
 
+import { availableParallelism } from 'node:os';
 import { invalidRecord, RecordsError, tooLarge } from './errors.ts';
 
 /**
@@ -7,6 +8,12 @@ import { invalidRecord, RecordsError, tooLarge } from './errors.ts';
  * Java clients omit the content size, so even their smallest batches count as a full block.
  */
 export const SYNC_OUTPUT_BYTES_MAX = 128 * 1024;
+
+/**
+ * The same for LZ4 and Snappy, which decode a MiB in under a millisecond. The connection waits for the thread pool, so
+ * the detour pays only if a core is spare.
+ */
+export const FAST_SYNC_OUTPUT_BYTES_MAX = availableParallelism() <= 2 ? 1024 * 1024 : SYNC_OUTPUT_BYTES_MAX;
 
 /** Delays a codec until there is memory for its output. */
 export interface DecompressionGate {

@@ -6,12 +6,18 @@
 // The frame is scanned before decoding, to bound the output and to check its end mark. Clients from
 // before KIP-57 hashed the magic into the header checksum, which is corrected in a copy.
 //
-// The decoder zeroes a buffer of the declared block size, and Go's clients declare 4 MiB for every batch. Their short
-// blocks are therefore measured, and a copy declares the smallest size that fits.
+// The decoder zeroes a buffer of the declared block size, and Go's clients declare 4 MiB for every batch. A copy
+// therefore declares a size that fits the usual ratios. Measuring a block takes longer than decoding it, so that is done
+// only if the estimate is too small, or the upper bound exceeds the limit.
 
+import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
 import { runLongJob } from '../../../storage/base/thread-pool.ts';
 import { Codec } from './codec.ts';
-import { checkOutputBytes, type DecompressionGate, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
+import {
+  checkOutputBytes,
+  type DecompressionGate,
+  FAST_SYNC_OUTPUT_BYTES_MAX,
+} from './decompression-limits.ts';
 import { invalidRecord } from './errors.ts';
 import { xxh32 } from './xxh32.ts';
 
@@ -34,8 +40,8 @@ const UNSUPPORTED_BITS = 0x03;
 const UNCOMPRESSED_BIT = 0x8000_0000;
 const BLOCK_CODE_MASK = 0x70;
 const BLOCK_CODE_MIN = 4;
-/** Measuring a longer block takes more time than zeroing the largest buffer. */
-const MEASURED_BYTES_MAX = 128 * 1024;
+/** JSON readings have a ratio of about 4. */
+const USUAL_RATIO_MAX = 6;
 
 interface Frame {
   readonly headerChecksumAt: number;
@@ -50,16 +56,51 @@ export function decompressLz4(
   gate: DecompressionGate,
 ): Buffer | Promise<Buffer> {
   const frame = readFrameHeader(section);
-  const { outputBytes, largestBlockBytes } = scanBlocks(section, frame, outputBytesMax);
-  checkOutputBytes(outputBytes, outputBytesMax);
-  const input = fixHeader(section, frame, largestBlockBytes);
-  return gate.run(outputBytes, () =>
-    LZ4.run((native) =>
-      outputBytes > SYNC_OUTPUT_BYTES_MAX
-        ? runLongJob(() => native.decompressFrame(input))
-        : native.decompressFrameSync(input),
-    ),
+  const decode = (blockBytesMax: number, outputBytes: number): Buffer | Promise<Buffer> =>
+    gate.run(outputBytes, () => decodeFrame(section, frame, blockBytesMax, outputBytes));
+  const decodeMeasured = (): Buffer | Promise<Buffer> => {
+    const measured = scanBlocks(section, frame, (start, end) => blockOutputBytes(section, start, end));
+    checkOutputBytes(measured.outputBytes, outputBytesMax);
+    return decode(fittingBlockBytes(frame, measured.largestBlockBytes), measured.outputBytes);
+  };
+  const usual = scanBlocks(section, frame, (start, end) => USUAL_RATIO_MAX * (end - start));
+  const estimatedBytes = fittingBlockBytes(frame, usual.largestBlockBytes);
+  // LZ4 expands by a factor of at most 255.
+  const { outputBytes } = scanBlocks(section, frame, (start, end) =>
+    Math.min(estimatedBytes, 255 * (end - start)),
   );
+  if (outputBytes > outputBytesMax) return decodeMeasured();
+  if (estimatedBytes === frame.blockBytesMax) return decode(estimatedBytes, outputBytes);
+  try {
+    const output = decode(estimatedBytes, outputBytes);
+    return output instanceof Promise ? output.catch(decodeMeasured) : output;
+  } catch {
+    return decodeMeasured();
+  }
+}
+
+/** The smallest block size that holds `bytes`, up to the frame's own. */
+function fittingBlockBytes(frame: Frame, bytes: number): number {
+  return blockBytesOf(blockCodeOf(Math.min(bytes, frame.blockBytesMax)));
+}
+
+/** Fails if a block decodes to more than `blockBytesMax`. */
+function decodeFrame(
+  section: Buffer,
+  frame: Frame,
+  blockBytesMax: number,
+  outputBytes: number,
+): Buffer | Promise<Buffer> {
+  return LZ4.run((native) => {
+    const input = fixHeader(section, frame, blockBytesMax);
+    const finish = (output: Buffer): Buffer => {
+      if (input !== section && isWorthFreeing(input)) freeBuffer(input);
+      return output;
+    };
+    return outputBytes > FAST_SYNC_OUTPUT_BYTES_MAX
+      ? runLongJob(() => native.decompressFrame(input)).then(finish)
+      : finish(native.decompressFrameSync(input));
+  });
 }
 
 function readFrameHeader(section: Buffer): Frame {
@@ -87,16 +128,24 @@ function blockBytesOf(code: number): number {
   return 2 ** (8 + 2 * code);
 }
 
-/** Returns upper bounds on the output, and on any block before or after decoding. */
+function blockCodeOf(bytes: number): number {
+  let code = BLOCK_CODE_MIN;
+  while (blockBytesOf(code) < bytes) code++;
+  return code;
+}
+
+/**
+ * Returns the size of the output, and of the largest block before or after decoding.
+ * @param outputBytesOf the size to assume for the output of a compressed block
+ */
 function scanBlocks(
   section: Buffer,
   frame: Frame,
-  outputBytesMax: number,
+  outputBytesOf: (start: number, end: number) => number,
 ): { readonly outputBytes: number; readonly largestBlockBytes: number } {
-  const mayShrink = frame.blockBytesMax > blockBytesOf(BLOCK_CODE_MIN);
-  let largestBlockBytes = 0;
   const checksumBytes = (frame.flags & BLOCK_CHECKSUM_BIT) === 0 ? 0 : CHECKSUM_BYTES;
   let outputBytes = 0;
+  let largestBlockBytes = 0;
   let position = frame.blocksStart;
   for (;;) {
     if (section.length - position < 4) throw invalidRecord('Missing lz4 end mark');
@@ -107,14 +156,7 @@ function scanBlocks(
     const byteLength = isUncompressed ? blockHeader - UNCOMPRESSED_BIT : blockHeader;
     if (byteLength + checksumBytes > section.length - position)
       throw invalidRecord(`Truncated lz4 block of ${byteLength} bytes`);
-    let blockBytes = byteLength;
-    if (!isUncompressed) {
-      // LZ4 expands by a factor of at most 255.
-      const worstCaseBytes = Math.min(frame.blockBytesMax, byteLength * 255);
-      const isMeasured =
-        outputBytes + worstCaseBytes > outputBytesMax || (mayShrink && byteLength <= MEASURED_BYTES_MAX);
-      blockBytes = isMeasured ? blockOutputBytes(section, position, position + byteLength) : worstCaseBytes;
-    }
+    const blockBytes = isUncompressed ? byteLength : outputBytesOf(position, position + byteLength);
     outputBytes += blockBytes;
     largestBlockBytes = Math.max(largestBlockBytes, blockBytes, byteLength);
     position += byteLength + checksumBytes;
@@ -150,17 +192,15 @@ function blockOutputBytes(section: Buffer, start: number, end: number): number {
   return outputBytes;
 }
 
-function fixHeader(section: Buffer, frame: Frame, largestBlockBytes: number): Buffer {
+function fixHeader(section: Buffer, frame: Frame, blockBytesMax: number): Buffer {
   const checksumAt = frame.headerChecksumAt;
   const checksumOf = (bytes: Buffer, start: number): number => (xxh32(bytes, start, checksumAt) >>> 8) & 0xff;
   const isStandard = section[checksumAt] === checksumOf(section, FLG_AT);
   if (!isStandard && section[checksumAt] !== checksumOf(section, 0))
     throw invalidRecord('Invalid lz4 header checksum');
-  let code = BLOCK_CODE_MIN;
-  while (blockBytesOf(code) < Math.min(largestBlockBytes, frame.blockBytesMax)) code++;
-  if (isStandard && blockBytesOf(code) === frame.blockBytesMax) return section;
+  if (isStandard && blockBytesMax === frame.blockBytesMax) return section;
   const patched = Buffer.from(section);
-  patched[BD_AT] = (section[BD_AT]! & ~BLOCK_CODE_MASK) | (code << 4);
+  patched[BD_AT] = (section[BD_AT]! & ~BLOCK_CODE_MASK) | (blockCodeOf(blockBytesMax) << 4);
   patched[checksumAt] = checksumOf(patched, FLG_AT);
   return patched;
 }

@@ -2,9 +2,14 @@
 // snappy-java, "Xerial" (Java, and most others): a header of 16 bytes, then chunks of
 // `length u32 | raw block`. A raw block begins with its uncompressed length as an unsigned varint.
 
+import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
 import { runLongJob } from '../../../storage/base/thread-pool.ts';
 import { Codec } from './codec.ts';
-import { checkOutputBytes, type DecompressionGate, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
+import {
+  checkOutputBytes,
+  type DecompressionGate,
+  FAST_SYNC_OUTPUT_BYTES_MAX,
+} from './decompression-limits.ts';
 import { invalidRecord } from './errors.ts';
 
 const SNAPPY = new Codec('snappy', () => import('snappy'));
@@ -49,7 +54,7 @@ function decompressBlocks(
   outputBytes: number,
 ): Buffer | Promise<Buffer> {
   return SNAPPY.run(({ uncompress, uncompressSync }) => {
-    if (outputBytes > SYNC_OUTPUT_BYTES_MAX) {
+    if (outputBytes > FAST_SYNC_OUTPUT_BYTES_MAX) {
       return runLongJob(() =>
         Promise.all(blocks.map((chunk) => uncompress(section.subarray(chunk.start, chunk.end), OPTIONS))),
       ).then((outputs) => concatOutputs(outputs, outputBytes));
@@ -97,6 +102,7 @@ function concatOutputs(outputs: readonly (string | Buffer)[], outputBytes: numbe
   // The cast is safe, because snappy returns strings only if its `asBuffer` option is false.
   const buffers = outputs as readonly Buffer[];
   const output = buffers.length === 1 ? buffers[0]! : Buffer.concat(buffers);
+  for (const buffer of buffers) if (buffer !== output && isWorthFreeing(buffer)) freeBuffer(buffer);
   if (output.length !== outputBytes) throw invalidRecord('Snappy output differs from its declared size');
   return output;
 }

@@ -48,7 +48,7 @@ describe.each(CODECS)('$name', ({ code, compress }) => {
 
   it('decompresses small input synchronously and large input asynchronously', async () => {
     expect(decompress(code, compress(TEXT), LIMIT)).toBeInstanceOf(Buffer);
-    const large = decompress(code, compress(Buffer.alloc(MEBIBYTE, TEXT)), LIMIT);
+    const large = decompress(code, compress(Buffer.alloc(2 * MEBIBYTE, TEXT)), LIMIT);
     expect(large).toBeInstanceOf(Promise);
     await large;
   });
@@ -140,17 +140,29 @@ describe('lz4', () => {
   });
 
   it.each([64 * KIBIBYTE, 256 * KIBIBYTE, MEBIBYTE].flatMap((bytes) => [bytes, bytes + 1]))(
-    'reserves only the %d bytes that a short block of a 4 MiB frame holds',
+    'reserves only the %d bytes that a very short block of a 4 MiB frame holds',
     async (byteLength) => {
       const data = Buffer.alloc(byteLength, TEXT);
       const frame = declaring(7, compressFrameSync(data));
       const original = Buffer.from(frame);
       const run = vi.fn((_outputBytes, decode) => decode());
       expect((await decompress(COMPRESSION.lz4, frame, 64 * MEBIBYTE, { run })).equals(data)).toBe(true);
-      expect(run.mock.calls[0]![0]).toBe(byteLength);
+      expect(Math.max(...run.mock.calls.map(([outputBytes]) => outputBytes))).toBe(byteLength);
       expect(frame.equals(original)).toBe(true);
     },
   );
+
+  it.each([10_000, 200_000, 700_000])('decodes %d bytes of readings in one attempt', async (byteLength) => {
+    const readings = Array.from(
+      { length: byteLength / 50 },
+      () => `{"device":"truck","celsius":"${randomBytes(9).toString('hex')}"}`,
+    );
+    const data = Buffer.from(readings.join('\n'));
+    const run = vi.fn((_outputBytes, decode) => decode());
+    const output = await decompress(COMPRESSION.lz4, declaring(7, compressFrameSync(data)), LIMIT, { run });
+    expect(output.equals(data)).toBe(true);
+    expect(run).toHaveBeenCalledOnce();
+  });
 
   it('decodes a linked block that refers to its predecessor', async () => {
     const block = (...bytes: number[]) => [bytes.length, 0, 0, 0, ...bytes];
