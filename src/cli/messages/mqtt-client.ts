@@ -43,6 +43,9 @@ interface PubOptions extends MqttOptions {
 /** The protocol's limit (MQTT 5 §2.1.4), for a server that announces none. */
 const PACKET_BYTES_MAX = 256 * 1024 * 1024;
 
+/** The most lines in flight, unless the hub's Receive Maximum is lower. */
+const WINDOW_MAX = 1000;
+
 const FROM_FORMATS = 'earliest, an offset, a time such as 2026-09-01T00:00:00Z, or -1h';
 
 const SUB_EXAMPLES = `
@@ -244,7 +247,7 @@ async function publish(
     io.err(
       `warning: -m, -f and --lines are alternatives; only ${message === undefined ? '-f' : '-m'} is used.\n`,
     );
-  let sentCount = 0;
+  const progress: LineProgress = { sent: 0, done: 0 };
   const exitCode = await withClient(options, io, async (client) => {
     const userProperties: Record<string, string[]> = Object.create(null);
     for (const pair of property) {
@@ -255,32 +258,70 @@ async function publish(
     }
     const properties = property.length === 0 ? {} : { properties: { userProperties } };
     const bytesMax = client.serverProperties?.maximumPacketSize ?? PACKET_BYTES_MAX;
-    const send = async (payload: Buffer): Promise<void> => {
+    const send = (payload: Buffer): Promise<void> => {
       // Check the size here: the hub would close the connection mid-write, and its DISCONNECT reason could be lost.
       if (payload.length > bytesMax) {
         throw new CommandError(
           `The message has ${payload.length} bytes; the hub accepts packets of up to ${bytesMax} (mqtt.max_packet_size).`,
         );
       }
-      await publishMessage(client, topic, payload, { qos: options.qos, retain, ...properties });
-      sentCount++;
+      return publishMessage(client, topic, payload, { qos: options.qos, retain, ...properties });
     };
+    const window = Math.min(client.serverProperties?.receiveMaximum ?? WINDOW_MAX, WINDOW_MAX);
     if (message !== undefined) await send(Buffer.from(message));
     else if (file !== undefined) await send(readFileSync(path.resolve(io.workingDirectory, file)));
-    else if (lines === true) await sendLines(io, bytesMax, send);
+    else if (lines === true) await sendLines(io, { bytesMax, window }, send, progress);
     else await send(io.input ? await buffer(io.input) : Buffer.alloc(0));
     // QoS 0 has no acknowledgement. Packets are handled in order, so an UNSUBACK proves that all earlier ones arrived.
     if (options.qos === 0) await client.unsubscribeAsync(topic);
   });
-  if (exitCode !== EXIT.done && lines === true && sentCount > 0)
-    io.err(`Lines ${options.qos === 0 ? 'sent without acknowledgement' : 'acknowledged'}: ${sentCount}.\n`);
+  if (exitCode !== EXIT.done) reportProgress(progress, options.qos, io);
   return exitCode;
 }
 
-async function sendLines(io: CliIo, bytesMax: number, send: (line: Buffer) => Promise<void>): Promise<void> {
+interface LineProgress {
+  sent: number;
+  /** The leading lines that have been acknowledged, or at QoS 0, written. */
+  done: number;
+}
+
+function reportProgress({ sent, done }: LineProgress, qos: MqttOptions['qos'], io: CliIo): void {
+  if (qos === 0) {
+    if (sent > 0) io.err(`Lines sent without acknowledgement: ${sent}.\n`);
+    return;
+  }
+  if (done > 0 || sent > 1) io.err(`Lines acknowledged: ${done}.\n`);
+  if (sent > done + 1)
+    io.err(`Later lines up to line ${sent} were already sent, and may have been stored.\n`);
+}
+
+/** Keeps up to `window` lines in flight. It reads more input only when all are acknowledged, so a failure ends it at once. */
+async function sendLines(
+  io: CliIo,
+  { bytesMax, window }: { readonly bytesMax: number; readonly window: number },
+  send: (line: Buffer) => Promise<void>,
+  progress: LineProgress,
+): Promise<void> {
   const { interrupted } = io;
+  const inFlight: Promise<void>[] = [];
+  const awaitOldest = async (): Promise<void> => {
+    await inFlight[0];
+    void inFlight.shift();
+    progress.done++;
+  };
   for await (const lines of inputLines(io, bytesMax)) {
-    for (const line of lines) if (interrupted?.aborted !== true) await send(line);
+    try {
+      for (const line of lines) {
+        if (inFlight.length === window) await awaitOldest();
+        if (interrupted?.aborted === true) break;
+        inFlight.push(send(line));
+        // Only the first failure is awaited.
+        inFlight.at(-1)!.catch(() => undefined);
+        progress.sent++;
+      }
+    } finally {
+      while (inFlight.length > 0) await awaitOldest();
+    }
   }
   if (interrupted?.aborted === true) throw new CommandError('interrupted before the end of the input');
 }

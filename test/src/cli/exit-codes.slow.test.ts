@@ -60,6 +60,21 @@ it.each([1, 2])('pub at QoS %i reports why the hub refused a message', async (qo
   );
 });
 
+it.each([1, 2])('pub --lines at QoS %i stores more lines than its window in order', async (qos) => {
+  const lines = Array.from({ length: 2500 }, (_none, index) => `${index}\n`).join('');
+  expect(await runCommand(hub, `pub ordered${qos} -l -q ${qos}`, lines)).toMatchObject({ exitCode: 0 });
+  expect((await runCommand(hub, `consume ordered${qos} --format %v`)).out).toBe(lines);
+});
+
+it.each([1, 2])('pub --lines at QoS %i names the lines in flight behind a refused one', async (qos) => {
+  await runCommand(hub, `topics create narrow${qos} -c max.message.bytes=1KiB`);
+  expect(
+    await runCommand(hub, `pub narrow${qos} -l -q ${qos}`, `a\nb\n${'x'.repeat(2000)}\nc\nd\n`),
+  ).toMatchObject(
+    failure(1, /Quota exceeded: .+\nLines acknowledged: 2\.\nLater lines up to line 5 were already sent/),
+  );
+});
+
 it('pub --lines fails when the hub stops while the input is open', async () => {
   const stopping = await openHub();
   let stopped: Promise<void> | undefined;
