@@ -4,7 +4,8 @@
 // trip, but a slow or hung disk would then stop the whole hub.
 //
 // A small durable group may go through the journal instead (journal-writer.ts). Its bytes then join the backlog, which the
-// next direct write puts in the segment first. A journaled write never overlaps another.
+// next direct write puts in the segment first. A journaled write never overlaps another. A write-back first copies the
+// backlog to the segment while journaled commits continue, so that they wait only for the direct write of the remainder.
 //
 // A failed or hung write or flush is never retried. The page cache may have dropped the data, so a later successful
 // fdatasync would prove nothing.
@@ -31,7 +32,13 @@ import { FlushWatchdog } from './flush-watchdog.ts';
 import { JournalBacklog } from './journal-backlog.ts';
 import type { JournalClient, JournalWriter } from './journal-writer.ts';
 import { toSegmentWrites } from './segment-writes.ts';
-import type { InFlightWrite, LazyOutcome, PendingWrite, WriteGroup } from './write-group.ts';
+import {
+  type InFlightWrite,
+  type LazyOutcome,
+  newWrite,
+  type PendingWrite,
+  type WriteGroup,
+} from './write-group.ts';
 
 /** The operations that a flusher needs from its log. */
 export interface FlusherHost {
@@ -114,6 +121,8 @@ export class Flusher implements JournalClient {
   #isAbandoned = false;
   /** Created for each segment that uses the journal. */
   #backlog: JournalBacklog | undefined;
+  /** The copy of the backlog to the segment. Direct writes wait for it. `done` never rejects. */
+  #copy: { readonly startedAtMs: number; readonly done: Promise<void> } | undefined;
   #isQueuedForJournal = false;
   /** Whether this log is counted in {@link JournalWriter.committingLogs}. */
   #isCommitting = false;
@@ -230,7 +239,7 @@ export class Flusher implements JournalClient {
     const { journalWriter, linger } = this.#store;
     if (this.#isLingering) {
       // The end of the linger schedules this flusher again.
-      if (this.#trigger.isRequested || this.#backlog?.isWriteBackDue === true) linger.end();
+      if (this.#trigger.isRequested || this.#isWriteBackDue()) linger.end();
       else linger.wait();
       return;
     }
@@ -311,7 +320,22 @@ export class Flusher implements JournalClient {
 
   #hasPendingWrite(): boolean {
     if (this.#openGroup !== undefined || (this.#trigger.isRequested && !this.#trigger.isEmpty)) return true;
-    return this.#backlog?.isWriteBackDue === true;
+    return this.#isWriteBackDue();
+  }
+
+  #isWriteBackDue(): boolean {
+    return this.#backlog?.isWriteBackDue === true && this.#copy === undefined;
+  }
+
+  #startWriteBack(): void {
+    if (this.#copy !== undefined || this.#isBlocked() || this.#firstWrite?.isJournaled === false) return;
+    const write = newWrite(undefined, [], undefined, this.#store.clock.monotonic());
+    const done = this.#track(write, this.#write(write), () => {
+      this.#copy = undefined;
+      this.start();
+      this.#notifyIdle();
+    });
+    this.#copy = { startedAtMs: write.startedAtMs, done };
   }
 
   /** The open group may be journaled only if all earlier bytes are durable by then, so that replay leaves no gap. */
@@ -321,7 +345,7 @@ export class Flusher implements JournalClient {
       this.#file.segment !== undefined &&
       this.#trigger.isEmpty &&
       this.#firstWrite?.isJournaled !== false &&
-      this.#backlog?.isWriteBackDue !== true
+      !this.#isWriteBackDue()
     );
   }
 
@@ -335,7 +359,7 @@ export class Flusher implements JournalClient {
         this.#store,
         segment,
         this.#host.journalTarget(segment),
-        this.start.bind(this),
+        this.#startWriteBack.bind(this),
       );
     }
     return this.#backlog;
@@ -362,14 +386,23 @@ export class Flusher implements JournalClient {
   }
 
   #writeDirectly(write: InFlightWrite): void {
+    this.#lastWriteDone = this.#track(write, this.#write(write), this.#finish);
+  }
+
+  /** Watches the I/O of a write, and fails the log if it fails. The result never rejects. */
+  #track(
+    write: InFlightWrite,
+    io: Promise<void>,
+    finish: (this: Flusher, write: InFlightWrite) => void,
+  ): Promise<void> {
     this.#unsettledWriteCount++;
     this.#armWatchdog();
     this.#store.pendingWrites.add(write);
-    this.#lastWriteDone = this.#write(write).then(
+    return io.then(
       () => {
         this.#store.pendingWrites.remove(write);
         try {
-          this.#finish(write);
+          finish.call(this, write);
         } catch (error) {
           // Confine an internal error to this log.
           this.#fail(toStorageError(error, `completing a flush of ${this.#name}`));
@@ -432,7 +465,10 @@ export class Flusher implements JournalClient {
   #isIdle(): boolean {
     if (this.#failure !== undefined) return true;
     return (
-      this.#openGroup === undefined && this.#firstWrite === undefined && this.#trimStartedAtMs === undefined
+      this.#openGroup === undefined &&
+      this.#firstWrite === undefined &&
+      this.#copy === undefined &&
+      this.#trimStartedAtMs === undefined
     );
   }
 
@@ -463,29 +499,19 @@ export class Flusher implements JournalClient {
     this.#openGroup = undefined;
     const flush =
       this.#backlogBytes() > 0 || this.#trigger.isDue(group, ranges) ? this.#trigger.begin() : undefined;
-    const byteLength = ranges.reduce((sum, { start, end }) => sum + end - start, 0);
-    const first = this.#firstWrite;
-    const previous = first === undefined ? undefined : this.#lastWriteDone;
-    const usesSecondDescriptor = first !== undefined && !first.usesSecondDescriptor;
-    const startedAtMs = this.#store.clock.monotonic();
-    return {
-      group,
-      ranges,
-      byteLength,
-      flush,
-      startedAtMs,
-      isJournaled: false,
-      usesSecondDescriptor,
-      previous,
-      older: undefined,
-      newer: undefined,
-    };
+    const write = newWrite(group, ranges, flush, this.#store.clock.monotonic());
+    if (this.#firstWrite !== undefined) {
+      write.previous = this.#lastWriteDone;
+      write.usesSecondDescriptor = !this.#firstWrite.usesSecondDescriptor;
+    }
+    return write;
   }
 
   async #write(write: InFlightWrite): Promise<void> {
     const { group } = write;
+    if (this.#copy !== undefined) await this.#copy.done;
     const hasBacklog = this.#backlogBytes() > 0;
-    const ranges = hasBacklog ? this.#backlog!.ranges.concat(write.ranges) : write.ranges;
+    const ranges = hasBacklog ? this.#backlog!.takeUnwritten().concat(write.ranges) : write.ranges;
     const synchronous = group?.durable ?? true;
     if (
       !hasBacklog &&
@@ -602,7 +628,8 @@ export class Flusher implements JournalClient {
       timeoutMs: flushTimeoutMs,
       // The journal has its own watchdog.
       startedAtMs: () =>
-        this.#firstWrite?.isJournaled === false ? this.#firstWrite.startedAtMs : this.#trimStartedAtMs,
+        this.#copy?.startedAtMs ??
+        (this.#firstWrite?.isJournaled === false ? this.#firstWrite.startedAtMs : this.#trimStartedAtMs),
       onTimeout: () => this.#fail(new StorageError('io', message)),
     });
   }

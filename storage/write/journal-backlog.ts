@@ -27,6 +27,8 @@ export class JournalBacklog implements DirtyLog {
   /** Contiguous, with one range per chunk. */
   #ranges: { readonly chunk: DirtyRange['chunk']; readonly start: number; end: number }[] = [];
   #byteLength = 0;
+  /** The leading bytes that {@link takeUnwritten} has returned. */
+  #takenBytes = 0;
   #writeBack: LazyOutcome | undefined;
   /** The last journal file that was told of the target. */
   #file: JournalFile | undefined;
@@ -44,8 +46,16 @@ export class JournalBacklog implements DirtyLog {
     return this.#byteLength;
   }
 
-  get ranges(): readonly DirtyRange[] {
-    return this.#ranges;
+  /** Returns the ranges that no earlier call has returned. The caller must write them to the segment. */
+  takeUnwritten(): DirtyRange[] {
+    let skippedBytes = this.#takenBytes;
+    this.#takenBytes = this.#byteLength;
+    const ranges: DirtyRange[] = [];
+    for (const { chunk, start, end } of this.#ranges) {
+      if (start + skippedBytes < end) ranges.push({ chunk, start: start + skippedBytes, end });
+      skippedBytes = Math.max(0, skippedBytes - (end - start));
+    }
+    return ranges;
   }
 
   get isWriteBackDue(): boolean {
@@ -103,6 +113,7 @@ export class JournalBacklog implements DirtyLog {
     this.#store.counters.journalBacklogBytes -= this.#byteLength;
     this.#ranges = [];
     this.#byteLength = 0;
+    this.#takenBytes = 0;
     this.#writeBack?.settle(undefined);
     this.#writeBack = undefined;
   }

@@ -74,9 +74,33 @@ export interface InFlightWrite extends PendingWrite {
   /** Whether the write is in a journal block, as opposed to the segment. */
   isJournaled: boolean;
   /** Overlapping writes use different descriptors. */
-  readonly usesSecondDescriptor: boolean;
+  usesSecondDescriptor: boolean;
   /** Resolves when the previous write has ended or failed. */
   previous: Promise<void> | undefined;
+}
+
+export function newWrite(
+  group: WriteGroup | undefined,
+  ranges: readonly DirtyRange[],
+  flush: LazyOutcome | undefined,
+  startedAtMs: number,
+): InFlightWrite {
+  return {
+    group,
+    ranges,
+    byteLength: ranges.reduce(addRangeBytes, 0),
+    flush,
+    startedAtMs,
+    isJournaled: false,
+    usesSecondDescriptor: false,
+    previous: undefined,
+    older: undefined,
+    newer: undefined,
+  };
+}
+
+function addRangeBytes(bytes: number, { start, end }: DirtyRange): number {
+  return bytes + end - start;
 }
 
 export class GroupedAppend implements Append {

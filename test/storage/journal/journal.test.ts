@@ -244,6 +244,38 @@ describe('the journal', () => {
     },
   );
 
+  it.each(['ends', 'fails', 'is cut by a power loss'])(
+    "takes a partition's commits during its own write-back, which then %s",
+    async (event) => {
+      const machine = await Machine.start({ flushTimeoutMs: 2 * JOURNAL_CHECKPOINT_INTERVAL_MS });
+      const { counters } = machine.store;
+      machine.files.arm({ kind: 'write-hangs', files: FIRST_SEGMENTS });
+      await machine.checkpoint();
+      expect([await machine.commit('c'), machine.files.isHanging]).toEqual([SUCCESS, true]);
+      if (event === 'fails') machine.fixture.clock.advance(2 * JOURNAL_CHECKPOINT_INTERVAL_MS);
+      if (event !== 'is cut by a power loss') {
+        machine.files.releaseHanging();
+        await machine.checkpoint();
+        expect(machine.logs[0]!.failed?.code).toBe(event === 'fails' ? 'sticky' : undefined);
+        expect(counters).toMatchObject({ journalBacklogBytes: 0, unflushedBytes: 0 });
+      }
+      expect(await machine.recover()).toEqual(['abc', 'abc', 'abc']);
+    },
+  );
+
+  it('writes a large commit only after the write-back that precedes it', async () => {
+    const machine = await Machine.start();
+    const large = 'x'.repeat(140_000);
+    machine.files.arm({ kind: 'write-hangs', files: FIRST_SEGMENTS });
+    await machine.checkpoint();
+    const committed = machine.commit(large);
+    await machine.settle();
+    expect(machine.logs.map((log) => log.flushedOffset)).toEqual([2, 3, 3]);
+    machine.files.releaseHanging();
+    expect(await committed).toEqual(SUCCESS);
+    expect(await machine.recover()).toEqual([`ab${large}`, `ab${large}`, `ab${large}`]);
+  });
+
   it('takes commits while three hung partitions delay a checkpoint until the flush timeout', async () => {
     const flushTimeoutMs = 10 * JOURNAL_WRITE_BACK_WAIT_MS;
     const machine = await Machine.start({ flushTimeoutMs });
