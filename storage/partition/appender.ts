@@ -302,13 +302,14 @@ export class LogAppender {
       this.#isInFillCallback = false;
     }
     this.#hasSharedBatch = true;
-    const { linger, unacknowledgedFlushMs } = this.#store;
+    const { linger, scheduler, unacknowledgedFlushMs } = this.#store;
     const group =
       writer.isUnacknowledged && unacknowledgedFlushMs > 0
         ? this.#flusher.joinUnflushed(unacknowledgedFlushMs)
         : this.#flusher.join(false, linger.admits(writer.clientPauseMs));
     this.#logEndOffset++;
     if (writer.needsFlush) group.requireFlush();
+    scheduler.onAppended(writer.byteLength - byteLength);
     if (writer.byteLength >= SHARED_BATCH_BYTES_MAX || writer.recordCount >= SHARED_BATCH_RECORDS_MAX) {
       this.sealShared();
     }

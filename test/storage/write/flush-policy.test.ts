@@ -2,6 +2,7 @@
 
 import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { EARLY_FLUSH_BYTES } from '../../../storage/limits.ts';
 import type { LogConfig } from '../../../storage/log-config.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';
@@ -17,6 +18,7 @@ import {
   record,
   type StoreFixture,
   valuesOf,
+  write,
 } from '../../helpers/store-fixture.ts';
 import { turns } from '../../helpers/turns.ts';
 import { untilTrue } from '../../helpers/wait.ts';
@@ -342,4 +344,17 @@ describe('failures with deferred flushing', () => {
     await turns(5);
     expect(valuesOf(await readAll((await machine.afterCrash()).partition))).toEqual(['a']);
   });
+});
+
+it('starts the flush of many single records before the end of the iteration', async () => {
+  const { partition, store } = await new Machine().open({});
+  const join = () => partition.join((writer) => write(writer, record('x'.repeat(1024)))).committed;
+  const isWriting = () => store.context.pendingWrites.oldest !== undefined;
+  void join();
+  await null;
+  expect(isWriting()).toBe(false);
+  const committed = Array.from({ length: EARLY_FLUSH_BYTES / 1024 }, join);
+  await null;
+  expect(isWriting()).toBe(true);
+  expect(new Set(await Promise.all(committed))).toEqual(new Set([undefined]));
 });
