@@ -51,7 +51,7 @@ export interface DirtyLog {
 export class Journal {
   readonly dirtyLogs = new Set<DirtyLog>();
   /** Resolves when the block in flight has ended and its logs are in `dirtyLogs`. Set by the writer. */
-  commitInFlight: Promise<void> | undefined;
+  commitInFlight: { readonly promise: Promise<unknown> } | undefined;
   readonly #options: JournalOptions;
   readonly #directory: string;
   readonly #checkpoints = new CoalescedWork(() => this.#checkpoint());
@@ -164,7 +164,7 @@ export class Journal {
   }
 
   append(file: JournalFile, block: BlockWriter): Promise<void> {
-    return file.append(block, () => this.#prepareDirectory());
+    return file.append(block, this.#prepareDirectory);
   }
 
   /** Stops journaling after an error. Logs flush their own segments in the meantime. */
@@ -280,13 +280,13 @@ export class Journal {
     return file;
   }
 
-  async #prepareDirectory(): Promise<void> {
+  readonly #prepareDirectory = async (): Promise<void> => {
     if (this.#isDirectoryPrepared) return;
     await makeDirectory(this.#options.fileSystem, this.#directory);
     if (this.#isClosed && this.#files.length === 0) throw new StorageError('closed', 'the journal is closed');
     await this.#options.fileSystem.syncDirectory(this.#options.dataDirectory);
     this.#isDirectoryPrepared = true;
-  }
+  };
 
   #startTimer(): void {
     if (this.#isClosed) return;
@@ -322,7 +322,7 @@ export class Journal {
     this.#activeFile = undefined;
     this.#isCheckpointing = true;
     try {
-      await this.commitInFlight;
+      await this.commitInFlight?.promise;
       await this.#carryOver(await this.#writeBack());
       await this.#remove(files, recycled);
       this.#options.counters.journalCheckpoints++;

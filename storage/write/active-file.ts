@@ -102,6 +102,32 @@ export class ActiveFile {
     }
   }
 
+  /**
+   * Like {@link write}, for the usual case that one O_DSYNC call on an open descriptor makes a single range durable.
+   * Returns undefined in any other case.
+   */
+  writeAtOnce(part: SegmentWrite): Promise<void> | undefined {
+    const { segment, ranges, position, byteLength } = part;
+    if (segment !== this.#segment || !this.#isSynchronous || this.hasUnsyncedBytes) return undefined;
+    if (this.pendingZeros(part) !== undefined) return undefined;
+    const { files } = this.#store;
+    const lease = files.lease(segment.path, true, 'shared');
+    if (lease.openFile?.isSynchronous !== true) {
+      files.release(lease);
+      return undefined;
+    }
+    const { chunk, start } = ranges[0]!;
+    const written = lease.openFile.write(chunk.bytes, start, byteLength, position);
+    written.then(
+      () => files.release(lease),
+      () => {
+        this.#datasyncFailed = true;
+        files.release(lease);
+      },
+    );
+    return written;
+  }
+
   onWritten({ segment, position, byteLength }: SegmentWrite, isOnDisk: boolean): void {
     this.#isSynchronous = isOnDisk;
     this.#writtenBytes = position + byteLength;

@@ -82,6 +82,11 @@ export class FlushLinger {
     this.#timer ??= this.#timerSource.setTimer(this.#lingerMs, this.#onTimer);
   }
 
+  /** Called when a flush ends while a target waits behind it. A slow flush has already collected a linger's records. */
+  onFlushed(durationMs: number): void {
+    if (durationMs >= this.#lingerMs) this.end();
+  }
+
   readonly #onTimer = (): void => {
     // After a burst, the sample could take hours to complete.
     if (this.#clock.monotonic() - this.#sampleStartMs > SAMPLE_RECORDS * this.#lingerMs)

@@ -117,7 +117,9 @@ export class FlushTrigger {
   onRangeWritten(range: DirtyRange): void {
     this.#bytes += range.end - range.start;
     if (this.#ranges.at(-1)?.chunk === range.chunk) this.#ranges.pop();
-    this.#ranges.push(range);
+    // `push` on an empty array would reserve 17 elements for what is usually one range.
+    if (this.#ranges.length === 0) this.#ranges = [range];
+    else this.#ranges.push(range);
   }
 
   onGroupWritten(group: WriteGroup, startedAtMs: number): void {

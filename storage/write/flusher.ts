@@ -31,7 +31,7 @@ import type { FlushScheduler } from './flush-scheduler.ts';
 import { FlushWatchdog } from './flush-watchdog.ts';
 import { JournalBacklog } from './journal-backlog.ts';
 import type { JournalClient, JournalWriter } from './journal-writer.ts';
-import { toSegmentWrites } from './segment-writes.ts';
+import { type SegmentWrite, toSegmentWrite, toSegmentWrites } from './segment-writes.ts';
 import {
   type InFlightWrite,
   type LazyOutcome,
@@ -292,7 +292,7 @@ export class Flusher implements JournalClient {
       const group = write.group!;
       this.#backlog!.add(write);
       this.#host.limitChunks(this.#store.journalWriter.chunkBytesMax);
-      this.#host.flushed(group.endOffset, group.batchCount, nowMs - write.startedAtMs);
+      this.#onDurable(group.endOffset, group.batchCount, nowMs - write.startedAtMs);
       this.#acknowledge(group);
       group.settleWritten(undefined);
       write.flush!.settle(undefined);
@@ -386,15 +386,32 @@ export class Flusher implements JournalClient {
   }
 
   #writeDirectly(write: InFlightWrite): void {
-    this.#lastWriteDone = this.#track(write, this.#write(write), this.#finish);
+    const isUnsuitedToJournal =
+      write.group?.durable === false ||
+      write.byteLength >= JOURNAL_COMMIT_BYTES_MAX ||
+      this.#store.journal.dirtyLogs.size === 0;
+    if (isUnsuitedToJournal && this.#backlogBytes() === 0) this.#host.limitChunks(CHUNK_BYTES_MAX);
+    this.#lastWriteDone =
+      this.#writeAtOnce(write) ?? this.#track(write, this.#write(write), () => this.#finish(write));
   }
 
-  /** Watches the I/O of a write, and fails the log if it fails. The result never rejects. */
-  #track(
-    write: InFlightWrite,
-    io: Promise<void>,
-    finish: (this: Flusher, write: InFlightWrite) => void,
-  ): Promise<void> {
+  /** A shortcut for the usual write, which needs no waiting step of `#write`. Returns undefined for any other. */
+  #writeAtOnce(write: InFlightWrite): Promise<void> | undefined {
+    const { group, ranges, previous } = write;
+    if (!group?.durable || ranges.length !== 1 || previous !== undefined || this.#backlogBytes() > 0)
+      return undefined;
+    const part = toSegmentWrite(ranges[0]!);
+    const written = this.#file.writeAtOnce(part);
+    if (written === undefined) return undefined;
+    return this.#track(write, written, () => {
+      this.#onPartWritten(part, true);
+      this.#onGroupWritten(group, write.startedAtMs);
+      this.#finish(write);
+    });
+  }
+
+  /** Watches the I/O of a write, and then calls `finish` unless the log has failed. The result never rejects. */
+  #track(write: InFlightWrite, io: Promise<void>, finish: () => void): Promise<void> {
     this.#unsettledWriteCount++;
     this.#armWatchdog();
     this.#store.pendingWrites.add(write);
@@ -402,7 +419,8 @@ export class Flusher implements JournalClient {
       () => {
         this.#store.pendingWrites.remove(write);
         try {
-          finish.call(this, write);
+          // A write that the watchdog has failed stays failed.
+          if (this.#failure === undefined) finish();
         } catch (error) {
           // Confine an internal error to this log.
           this.#fail(toStorageError(error, `completing a flush of ${this.#name}`));
@@ -510,17 +528,9 @@ export class Flusher implements JournalClient {
   async #write(write: InFlightWrite): Promise<void> {
     const { group } = write;
     if (this.#copy !== undefined) await this.#copy.done;
-    const hasBacklog = this.#backlogBytes() > 0;
-    const ranges = hasBacklog ? this.#backlog!.takeUnwritten().concat(write.ranges) : write.ranges;
+    const ranges =
+      this.#backlogBytes() > 0 ? this.#backlog!.takeUnwritten().concat(write.ranges) : write.ranges;
     const synchronous = group?.durable ?? true;
-    if (
-      !hasBacklog &&
-      (!synchronous ||
-        write.byteLength >= JOURNAL_COMMIT_BYTES_MAX ||
-        this.#store.journal.dirtyLogs.size === 0)
-    ) {
-      this.#host.limitChunks(CHUNK_BYTES_MAX);
-    }
     const file = this.#file;
     for (const part of toSegmentWrites(ranges)) {
       const { segment } = part;
@@ -539,8 +549,7 @@ export class Flusher implements JournalClient {
       if (write.previous !== undefined) await write.previous;
       write.previous = undefined;
       if (this.#failure !== undefined) return;
-      file.onWritten(part, isOnDisk);
-      for (const range of part.ranges) this.#trigger.onRangeWritten(range);
+      this.#onPartWritten(part, isOnDisk);
     }
     if (this.#failure !== undefined) return;
     if (group?.durable === false) {
@@ -550,6 +559,11 @@ export class Flusher implements JournalClient {
     }
     if (group !== undefined) this.#onGroupWritten(group, write.startedAtMs);
     if (write.flush !== undefined && file.hasUnsyncedBytes) await file.datasync();
+  }
+
+  #onPartWritten(part: SegmentWrite, isOnDisk: boolean): void {
+    this.#file.onWritten(part, isOnDisk);
+    for (const range of part.ranges) this.#trigger.onRangeWritten(range);
   }
 
   #onGroupWritten(group: WriteGroup, startedAtMs: number): void {
@@ -586,8 +600,6 @@ export class Flusher implements JournalClient {
   }
 
   #finish(write: InFlightWrite): void {
-    // A write that the watchdog has failed stays failed.
-    if (this.#failure !== undefined) return;
     if (write.flush === undefined) this.#trigger.startTimer();
     else this.#finishFlush(write, write.flush);
     // Dequeue last, so that an exception above still fails this write's waiters.
@@ -602,11 +614,16 @@ export class Flusher implements JournalClient {
     this.#onBytesFlushed();
     this.#file.acknowledge();
     const { endOffset, batches, bytes } = this.#trigger.takeTotals();
-    if (batches > 0) this.#host.flushed(endOffset, batches, this.#store.clock.monotonic() - startedAtMs);
+    if (batches > 0) this.#onDurable(endOffset, batches, this.#store.clock.monotonic() - startedAtMs);
     this.#host.segmentFlushed(bytes);
     if (group?.durable) this.#acknowledge(group);
     group?.settleWritten(undefined);
     flush.settle(undefined);
+  }
+
+  #onDurable(endOffset: number, batches: number, durationMs: number): void {
+    if (this.#isLingering) this.#store.linger.onFlushed(durationMs);
+    this.#host.flushed(endOffset, batches, durationMs);
   }
 
   #onBytesFlushed(): void {

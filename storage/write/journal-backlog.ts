@@ -1,6 +1,6 @@
 // The bytes of an active segment that are durable only in the journal. They stay pinned in the tail cache, which serves
 // their readers, until the log's next direct write flushes them in the segment.
-import type { DirtyRange } from '../cache/tail-cache.ts';
+import type { Chunk, DirtyRange } from '../cache/tail-cache.ts';
 import type { DirtyLog, Journal } from '../journal/journal.ts';
 import type { JournalFile } from '../journal/journal-file.ts';
 import {
@@ -24,8 +24,9 @@ export class JournalBacklog implements DirtyLog {
   readonly encodedTarget: Buffer;
   readonly #store: BacklogContext;
   readonly #startWrite: () => void;
-  /** Contiguous, with one range per chunk. */
-  #ranges: { readonly chunk: DirtyRange['chunk']; readonly start: number; end: number }[] = [];
+  /** Hold the `#byteLength` bytes of the segment that end at its `journaledBytes`. */
+  #chunks: Chunk[] = [];
+  #lastChunk: Chunk | undefined;
   #byteLength = 0;
   /** The leading bytes that {@link takeUnwritten} has returned. */
   #takenBytes = 0;
@@ -48,14 +49,20 @@ export class JournalBacklog implements DirtyLog {
 
   /** Returns the ranges that no earlier call has returned. The caller must write them to the segment. */
   takeUnwritten(): DirtyRange[] {
-    let skippedBytes = this.#takenBytes;
+    const ranges = this.#lastRanges(this.#byteLength - this.#takenBytes);
     this.#takenBytes = this.#byteLength;
-    const ranges: DirtyRange[] = [];
-    for (const { chunk, start, end } of this.#ranges) {
-      if (start + skippedBytes < end) ranges.push({ chunk, start: start + skippedBytes, end });
-      skippedBytes = Math.max(0, skippedBytes - (end - start));
-    }
     return ranges;
+  }
+
+  #lastRanges(byteLength: number): DirtyRange[] {
+    const endPosition = this.segment.journaledBytes;
+    return this.#chunks
+      .map((chunk) => ({
+        chunk,
+        start: Math.max(0, endPosition - byteLength - chunk.filePosition),
+        end: Math.min(chunk.filledBytes, endPosition - chunk.filePosition),
+      }))
+      .filter(({ start, end }) => start < end);
   }
 
   get isWriteBackDue(): boolean {
@@ -72,10 +79,9 @@ export class JournalBacklog implements DirtyLog {
   /** Records a commit that the journal has flushed. */
   add({ ranges, byteLength }: InFlightWrite): void {
     if (this.#byteLength === 0) this.#store.journal.dirtyLogs.add(this);
-    for (const { chunk, start, end } of ranges) {
-      const last = this.#ranges.at(-1);
-      if (last?.chunk === chunk) last.end = end;
-      else this.#ranges.push({ chunk, start, end });
+    for (const { chunk, end } of ranges) {
+      if (chunk !== this.#lastChunk) this.#chunks.push(chunk);
+      this.#lastChunk = chunk;
       this.segment.journaledBytes = chunk.filePosition + end;
     }
     this.#byteLength += byteLength;
@@ -91,7 +97,7 @@ export class JournalBacklog implements DirtyLog {
   }
 
   toPatch(): SegmentPatch {
-    const extents = this.#ranges.map(({ chunk, start, end }) => ({
+    const extents = this.#lastRanges(this.#byteLength).map(({ chunk, start, end }) => ({
       position: chunk.filePosition + start,
       bytes: chunk.bytes.subarray(start, end),
     }));
@@ -111,7 +117,8 @@ export class JournalBacklog implements DirtyLog {
     if (this.#byteLength === 0) return;
     this.#store.journal.dirtyLogs.delete(this);
     this.#store.counters.journalBacklogBytes -= this.#byteLength;
-    this.#ranges = [];
+    this.#chunks = [];
+    this.#lastChunk = undefined;
     this.#byteLength = 0;
     this.#takenBytes = 0;
     this.#writeBack?.settle(undefined);

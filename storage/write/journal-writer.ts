@@ -17,7 +17,7 @@ import type { StoreCounters } from '../store-counters.ts';
 import type { FlushScheduler } from './flush-scheduler.ts';
 import { FlushWatchdog } from './flush-watchdog.ts';
 import type { JournalBacklog } from './journal-backlog.ts';
-import type { InFlightWrite, PendingWrite } from './write-group.ts';
+import { type InFlightWrite, LazyOutcome, type PendingWrite } from './write-group.ts';
 
 /** The operations that the writer needs from a log's flusher. None of them throws. */
 export interface JournalClient {
@@ -43,6 +43,12 @@ interface JournalWriterOptions {
   readonly partitionsMin: number;
 }
 
+/** A block in flight. */
+interface BlockWrite extends PendingWrite {
+  readonly startedAtMs: number;
+  readonly ended: LazyOutcome;
+}
+
 export class JournalWriter {
   /** Logs with a durable commit pending or in flight. Maintained by their flushers. */
   committingLogs = 0;
@@ -57,8 +63,9 @@ export class JournalWriter {
   #clients: JournalClient[] = [];
   #lastClient: JournalClient | undefined;
   #block: BlockWriter | undefined;
-  #startedAtMs: number | undefined;
-  #failBlock: ((error: unknown) => void) | undefined;
+  /** The space that the journal had left when the block was started. */
+  #roomBytes = 0;
+  #write: BlockWrite | undefined;
   /** A slowly decaying maximum of the number of dirty logs, which itself drops at each checkpoint. */
   #recentLogs = 1;
 
@@ -70,9 +77,9 @@ export class JournalWriter {
       clock,
       diskProgress,
       timeoutMs: flushTimeoutMs,
-      startedAtMs: () => this.#startedAtMs,
+      startedAtMs: () => this.#write?.startedAtMs,
       onTimeout: () =>
-        this.#failBlock?.(new StorageError('io', `journal flush timed out after ${flushTimeoutMs} ms`)),
+        this.#onFailed(new StorageError('io', `journal flush timed out after ${flushTimeoutMs} ms`)),
     });
   }
 
@@ -86,7 +93,7 @@ export class JournalWriter {
 
   enqueue(client: JournalClient): void {
     this.#queue.push(client);
-    if (this.#queue.length === 1 && this.#startedAtMs === undefined) this.#options.scheduler.schedule(this);
+    if (this.#queue.length === 1 && this.#write === undefined) this.#options.scheduler.schedule(this);
   }
 
   /** Adds a commit to the block during `onJournalReady`. Returns false if it must be written directly. */
@@ -96,8 +103,7 @@ export class JournalWriter {
     const block = this.#block!; // set by `start`
     const { encodedTarget } = backlog;
     const entryBytes = ENTRY_HEADER_BYTES + encodedTarget.length + byteLength;
-    if (entryBytes > block.freeBytes || journal.byteSize + block.byteLength + entryBytes > journalBytes)
-      return false;
+    if (entryBytes > block.freeBytes || block.byteLength + entryBytes > this.#roomBytes) return false;
     // Journaled chunks cannot be evicted, so this bounds memory while a checkpoint catches up.
     if (cache.bytes > cache.bytesMax + journalBytes / 4) return false;
     backlog.registerWith(journal.activeFile);
@@ -110,8 +116,9 @@ export class JournalWriter {
 
   /** Writes the next block, unless one is in flight. */
   start(): void {
-    if (this.#startedAtMs !== undefined || this.#queue.length === 0) return;
-    const { journal, journalBytes, cache, clock, pendingWrites } = this.#options;
+    if (this.#write !== undefined || this.#queue.length === 0) return;
+    const { journal, journalBytes, cache } = this.#options;
+    this.#roomBytes = journalBytes - journal.byteSize;
     this.#block ??= new BlockWriter(Math.min(JOURNAL_BLOCK_BYTES_MAX, journalBytes));
     const block = this.#block;
     let count = 0;
@@ -122,28 +129,34 @@ export class JournalWriter {
       this.#queue[count++]!.onJournalReady();
     }
     this.#queue.splice(0, count);
-    if (this.#clients.length > 0) {
-      this.#startedAtMs = clock.monotonic();
-      this.#watchdog.watch();
-      journal.commitInFlight = new Promise<void>((resolve, reject) => {
-        this.#failBlock = reject;
-        const write = journal.append(journal.activeFile, block);
-        const pending: PendingWrite = { older: undefined, newer: undefined };
-        const forget = () => pendingWrites.remove(pending);
-        pendingWrites.add(pending);
-        write.then(forget, forget);
-        write.then(resolve, reject);
-      }).then(
-        () => this.#onFlushed(),
-        (error: unknown) => this.#onFailed(error),
-      );
-    }
+    if (this.#clients.length > 0) this.#writeBlock(block);
     const { activeBytes } = journal;
     if (activeBytes >= journalBytes / 2 || (activeBytes > 0 && cache.isOverfull)) journal.startCheckpoint();
   }
 
   close(): void {
     this.#watchdog.cancel();
+  }
+
+  #writeBlock(block: BlockWriter): void {
+    const { journal, clock, pendingWrites } = this.#options;
+    const ended = new LazyOutcome();
+    const write: BlockWrite = { startedAtMs: clock.monotonic(), ended, older: undefined, newer: undefined };
+    this.#write = write;
+    this.#watchdog.watch();
+    journal.commitInFlight = ended;
+    pendingWrites.add(write);
+    // A write that has timed out is no longer the current one.
+    journal.append(journal.activeFile, block).then(
+      () => {
+        pendingWrites.remove(write);
+        if (this.#write === write) this.#onFlushed();
+      },
+      (error: unknown) => {
+        pendingWrites.remove(write);
+        if (this.#write === write) this.#onFailed(error);
+      },
+    );
   }
 
   #onFlushed(): void {
@@ -170,7 +183,8 @@ export class JournalWriter {
 
   #startNext(): void {
     this.#clients = [];
-    this.#startedAtMs = undefined;
+    this.#write!.ended.settle(undefined);
+    this.#write = undefined;
     this.start();
   }
 }

@@ -15,18 +15,27 @@ export interface SegmentWrite {
   byteLength: number;
 }
 
+export function toSegmentWrite(range: DirtyRange): SegmentWrite {
+  const { chunk, start, end } = range;
+  const segment = chunk.segment!; // set with the chunk's first finished batch
+  return { segment, position: chunk.filePosition + start, ranges: [range], byteLength: end - start };
+}
+
 /** @param ranges contiguous and in log order */
 export function toSegmentWrites(ranges: readonly DirtyRange[]): SegmentWrite[] {
   const writes: SegmentWrite[] = [];
   for (const range of ranges) {
-    const segment = range.chunk.segment!; // set with the chunk's first finished batch
     const byteLength = range.end - range.start;
     const last = writes.at(-1);
-    if (last?.segment === segment && last.byteLength + byteLength <= GATHERED_WRITE_BYTES_MAX) {
+    if (
+      last !== undefined &&
+      last.segment === range.chunk.segment &&
+      last.byteLength + byteLength <= GATHERED_WRITE_BYTES_MAX
+    ) {
       last.ranges.push(range);
       last.byteLength += byteLength;
     } else {
-      writes.push({ segment, position: range.chunk.filePosition + range.start, ranges: [range], byteLength });
+      writes.push(toSegmentWrite(range));
     }
   }
   return writes;

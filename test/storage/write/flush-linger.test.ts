@@ -136,6 +136,16 @@ it.each([1, 2])('lingers again for a record that arrives during a flush of %i lo
   expect(await second).toBeUndefined();
 });
 
+it.each([1, 2])('does not linger again after a flush of %i logs that took a whole linger', async (count) => {
+  const { clock, logs, setTimeout, endLinger } = await openLingering();
+  for (const log of logs.slice(0, count)) void publish(log);
+  endLinger();
+  await turns(1);
+  const second = publish(logs[0]);
+  clock.advance(LINGER_MS);
+  expect([await second, setTimeout.mock.calls.length]).toEqual([undefined, 1]);
+});
+
 it('flushes earlier records of other logs together with the record of a busy client', async () => {
   const { logs } = await openLingering();
   const order = [];
