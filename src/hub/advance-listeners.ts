@@ -1,14 +1,15 @@
 // The callbacks to notify when a partition's offsets or availability change. They are called synchronously.
 
-interface Listener {
-  call(): void;
+interface Registration {
   /** Position in the listener array, or -1 once removed. */
   index: number;
 }
 
 export class AdvanceListeners {
   /** Removal leaves a gap. The array is compacted, outside notification, once half of it is gaps. */
-  readonly #listeners: (Listener | undefined)[] = [];
+  readonly #listeners: ((() => void) | undefined)[] = [];
+  /** At the positions of their listeners. They are apart so that a notification visits no object per listener. */
+  readonly #registrations: Registration[] = [];
   readonly #onFailure: (error: unknown) => void;
   #isNotifying = false;
   #gapCount = 0;
@@ -20,8 +21,9 @@ export class AdvanceListeners {
 
   /** Returns a function that removes the listener. */
   add(listener: () => void): () => void {
-    const entry = { call: listener, index: this.#listeners.length };
-    this.#listeners.push(entry);
+    const entry = { index: this.#listeners.length };
+    this.#listeners.push(listener);
+    this.#registrations.push(entry);
     return () => this.#remove(entry);
   }
 
@@ -36,13 +38,13 @@ export class AdvanceListeners {
 
   #callOne(index: number): void {
     try {
-      this.#listeners[index]?.call();
+      this.#listeners[index]?.();
     } catch (error) {
       this.#onFailure(error);
     }
   }
 
-  #remove(entry: Listener): void {
+  #remove(entry: Registration): void {
     if (entry.index < 0) return;
     this.#listeners[entry.index] = undefined;
     entry.index = -1;
@@ -53,12 +55,14 @@ export class AdvanceListeners {
   #compact(): void {
     if (this.#gapCount * 2 < this.#listeners.length) return;
     let liveCount = 0;
-    for (const listener of this.#listeners) {
-      if (listener === undefined) continue;
-      listener.index = liveCount;
-      this.#listeners[liveCount++] = listener;
+    for (const entry of this.#registrations) {
+      if (entry.index < 0) continue;
+      this.#listeners[liveCount] = this.#listeners[entry.index];
+      this.#registrations[liveCount] = entry;
+      entry.index = liveCount++;
     }
     this.#listeners.length = liveCount;
+    this.#registrations.length = liveCount;
     this.#gapCount = 0;
   }
 }

@@ -133,10 +133,10 @@ export class Tailer implements TailerHandle {
 
   /** A reopened log may have lost its unflushed tail. The position must not stay beyond its end. */
   #clampToLogEnd(): void {
+    const { logEndOffset } = this.#partition;
+    if (this.#offset <= logEndOffset || this.#isClosed || this.#partition.deleted) return;
     // A replica that is behind will receive the same records again, and a log that is not open has no known end.
     if (this.#partition.isReplicated || this.#partition.openError !== undefined) return;
-    const { logEndOffset } = this.#partition;
-    if (this.#isClosed || this.#partition.deleted || this.#offset <= logEndOffset) return;
     // Only a caller with `onRewind` can abandon the range in progress.
     if (this.#isRunning && this.#options.onRewind === undefined) return;
     this.#log.warn('follower-beyond-end', {

@@ -1,7 +1,8 @@
 // Counts the connected sessions by scope, so that a dispatcher knows whom it would delay.
 import { assert } from '../../../../storage/base/assert.ts';
 import type { Scope, Scopes } from '../../../mapping/scopes.ts';
-import type { OrderedTopic, OrderScope } from '../order/wait-queue.ts';
+import type { OrderedTopic } from '../order/ordered-partition.ts';
+import type { OrderScope } from '../order/wait-queue.ts';
 
 /** With more scopes, every topic counts as having a mixed audience. */
 const SEARCHED_SCOPES_MAX = 64;

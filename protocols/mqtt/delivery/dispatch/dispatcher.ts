@@ -18,9 +18,9 @@ import type { ReaderPool } from '../backlog/reader-pool.ts';
 import type { RecordReader } from '../backlog/record-reader.ts';
 import { verdictOf } from '../backlog/rule.ts';
 import type { SharedBlocks } from '../backlog/shared-blocks.ts';
-import type { OrderedPartition } from '../order/ordered-partition.ts';
+import type { OrderedPartition, OrderedTopic } from '../order/ordered-partition.ts';
 import type { PublishOrder } from '../order/publish-order.ts';
-import type { OrderedTopic, OrderScope, OrderWait } from '../order/wait-queue.ts';
+import type { OrderScope, OrderWait } from '../order/wait-queue.ts';
 import type { Audiences } from './audiences.ts';
 import { Bursts, GROUP_SIZE_MIN } from './bursts.ts';
 import { findEarlierBatches, followsStart, type LeaderlessStart } from './leaderless-start.ts';
@@ -503,8 +503,8 @@ export class Dispatcher implements LogSource {
   }
 
   #waitFor(scope: OrderScope): Promise<void> {
-    const { heapIndex, stamp } = this.#ordered;
-    assert(heapIndex < 0 || stamp >= this.#stamp, 'a dispatcher never waits for its own partition');
+    const { isPending, stamp } = this.#ordered;
+    assert(!isPending || stamp >= this.#stamp, 'a dispatcher never waits for its own partition');
     this.#wait = this.#order.wait(scope, this.#stamp);
     if (scope !== this.#topic) this.#options.waiting.add(this);
     return this.#wait.ended;

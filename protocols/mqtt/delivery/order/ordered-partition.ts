@@ -1,7 +1,8 @@
-// A lower bound on the arrival stamps that one partition's dispatcher has yet to pass.
+// Lower bounds on the arrival stamps that the dispatchers of a partition and of a topic have yet to pass.
 import { ARRIVAL_MARKS_MAX, type ArrivalMark } from '../../../port/arrivals.ts';
 import type { Partition } from '../../../port/index.ts';
-import { StampedItem } from './stamp-heap.ts';
+import { PendingItem, PendingQueue } from './pending-queue.ts';
+import type { OrderScope, WaitQueue } from './wait-queue.ts';
 
 export interface DispatchProgress {
   readonly position: number;
@@ -10,9 +11,11 @@ export interface DispatchProgress {
   readonly isWaiting: boolean;
 }
 
-export class OrderedPartition extends StampedItem {
+export class OrderedPartition extends PendingItem<OrderedPartition> {
   readonly partition: Partition;
   dispatcher: DispatchProgress | undefined;
+  /** Set while the partition has a dispatcher. */
+  topic: OrderedTopic | undefined;
   /** In a cluster, the log end in the latest report, and that leader's epoch. */
   reportedEnd = 0;
   reportedEpoch = -1;
@@ -24,7 +27,7 @@ export class OrderedPartition extends StampedItem {
   stalledAt = -1;
   stopListening: (() => void) | undefined;
   /** Those ahead of the dispatcher. */
-  readonly #marks: ArrivalMark[] = [];
+  #marks: ArrivalMark[] | undefined;
 
   constructor(partition: Partition) {
     super();
@@ -43,12 +46,14 @@ export class OrderedPartition extends StampedItem {
 
   addMark(mark: ArrivalMark): void {
     // The oldest marks stay, so that the bound keeps rising behind an open transaction.
-    if (mark.stamp > 0 && this.#marks.push(mark) > ARRIVAL_MARKS_MAX) this.#marks.splice(2, 1);
+    if (mark.stamp <= 0) return;
+    if (this.#marks === undefined) this.#marks = [mark];
+    else if (this.#marks.push(mark) > ARRIVAL_MARKS_MAX) this.#marks.splice(2, 1);
   }
 
   beginEpoch(leaderEpoch: number): void {
     this.reportedEpoch = leaderEpoch;
-    this.#marks.length = 0;
+    this.#marks = undefined;
     this.stalledAt = -1;
   }
 
@@ -60,10 +65,50 @@ export class OrderedPartition extends StampedItem {
     const offset = this.awaitedOffset;
     if (offset === this.stalledAt || (offset > position && offset >= end)) return undefined;
     const marks = this.#marks;
+    if (marks === undefined) return this.floorStamp;
     while (marks.length > 0 && marks[0]!.offset <= position)
       this.floorStamp = Math.max(this.floorStamp, marks.shift()!.stamp);
+    if (marks.length === 0) this.#marks = undefined;
     while (marks.length > 1 && marks[1]!.offset <= offset) marks.shift();
     const isPastMark = marks.length > 0 && marks[0]!.offset <= offset;
     return isPastMark ? Math.max(this.floorStamp, marks[0]!.stamp) : this.floorStamp;
+  }
+}
+
+/** One Kafka topic, which is also the smallest scope. Its stamp is the lowest of its pending partitions. */
+export class OrderedTopic extends PendingItem<OrderedTopic> implements OrderScope {
+  readonly topic: string;
+  readonly pending = new PendingQueue<OrderedPartition>();
+  /** The queues whose first delivery waits for this topic. */
+  readonly blocked = new Set<WaitQueue>();
+  readonly #members = new Set<Partition>();
+  #partitions: readonly Partition[] | undefined;
+
+  constructor(topic: string) {
+    super();
+    this.topic = topic;
+  }
+
+  get partitions(): readonly Partition[] {
+    this.#partitions ??= [...this.#members];
+    return this.#partitions;
+  }
+
+  get isEmpty(): boolean {
+    return this.#members.size === 0;
+  }
+
+  add(partition: Partition): void {
+    this.#members.add(partition);
+    this.#partitions = undefined;
+  }
+
+  delete(partition: Partition): void {
+    this.#members.delete(partition);
+    this.#partitions = undefined;
+  }
+
+  has({ topic }: { readonly topic: string }): boolean {
+    return topic === this.topic;
   }
 }

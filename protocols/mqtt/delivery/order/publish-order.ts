@@ -1,11 +1,11 @@
 // Merges the partitions by arrival stamp for delivery. A record is sent only when no partition in its recipient's scope has
 // an undispatched record with a lower stamp. A single node sees each append as it happens; a cluster node asks the leaders.
 import { assert } from '../../../../storage/base/assert.ts';
-import type { ArrivalSync } from '../../../port/arrivals.ts';
+import type { ArrivalMark, ArrivalSync } from '../../../port/arrivals.ts';
 import type { Hub, Partition, Timer } from '../../../port/index.ts';
-import { type DispatchProgress, OrderedPartition } from './ordered-partition.ts';
-import { StampHeap } from './stamp-heap.ts';
-import { OrderedTopic, type OrderScope, OrderWait, WaitQueue } from './wait-queue.ts';
+import { type DispatchProgress, OrderedPartition, OrderedTopic } from './ordered-partition.ts';
+import { PendingQueue } from './pending-queue.ts';
+import { type OrderScope, OrderWait, WaitQueue } from './wait-queue.ts';
 
 /** A partition that delays others is ignored after this long without progress. */
 export const STALL_MS = 5000;
@@ -27,7 +27,7 @@ export class PublishOrder {
   /** The topics that have a dispatcher, by name. */
   readonly #topics = new Map<string, OrderedTopic>();
   /** The topics with undispatched records. */
-  readonly #pending = new StampHeap<OrderedTopic>(false);
+  readonly #pending = new PendingQueue<OrderedTopic>();
   readonly #queues = new WeakMap<OrderScope, WaitQueue>();
   /** At most one per dispatcher and lagging session. */
   #waitCount = 0;
@@ -49,16 +49,23 @@ export class PublishOrder {
     const ordered = this.#orderedPartition(partition);
     assert(ordered.dispatcher === undefined, 'a partition has one dispatcher');
     ordered.dispatcher = dispatcher;
-    if (!this.#topics.has(partition.topic))
-      this.#topics.set(partition.topic, new OrderedTopic(partition.topic));
-    this.topicOf(ordered).add(partition);
+    ordered.topic = this.#topics.getOrInsertComputed(partition.topic, (name) => new OrderedTopic(name));
+    ordered.topic.add(partition);
     if (this.#sync === undefined)
-      ordered.stopListening = partition.onArrival((mark) => {
-        if (mark !== undefined) ordered.addMark(mark);
-        if (mark === undefined || ordered.heapIndex < 0) this.update(ordered);
-      });
+      ordered.stopListening = partition.onArrival((mark) => this.#onArrival(ordered, mark));
     this.restart(ordered);
     return ordered;
+  }
+
+  #onArrival(ordered: OrderedPartition, mark: ArrivalMark | undefined): void {
+    if (mark === undefined) this.update(ordered);
+    // A dispatcher that has caught up is at this record, so the mark need not be kept.
+    else if (!ordered.isPending && mark.offset === ordered.dispatcher?.position)
+      this.update(ordered, mark.stamp);
+    else {
+      ordered.addMark(mark);
+      if (!ordered.isPending) this.update(ordered);
+    }
   }
 
   detach(ordered: OrderedPartition): void {
@@ -67,6 +74,7 @@ export class PublishOrder {
     ordered.stopListening?.();
     this.update(ordered);
     const topic = this.topicOf(ordered);
+    ordered.topic = undefined;
     topic.delete(ordered.partition);
     assert(!topic.isEmpty || topic.blocked.size === 0, 'no delivery waits for a topic without dispatchers');
     if (topic.isEmpty) this.#topics.delete(topic.topic);
@@ -76,8 +84,8 @@ export class PublishOrder {
   }
 
   /** The partition must be attached. */
-  topicOf({ partition }: OrderedPartition): OrderedTopic {
-    return this.#topics.get(partition.topic)!;
+  topicOf({ topic }: OrderedPartition): OrderedTopic {
+    return topic!;
   }
 
   /** A lower bound on the known stamps still to be dispatched in any topic, ignoring failed and blocked partitions. */
@@ -125,12 +133,12 @@ export class PublishOrder {
   update(ordered: OrderedPartition, stamp = 0): void {
     ordered.floorStamp = Math.max(ordered.floorStamp, stamp);
     const bound = ordered.boundBelow(this.#sync ? ordered.reportedEnd : ordered.partition.pendingEnd);
-    if (bound === (ordered.heapIndex < 0 ? undefined : ordered.stamp)) return;
+    if (bound === (ordered.isPending ? ordered.stamp : undefined)) return;
     const topic = this.topicOf(ordered);
     topic.pending.place(ordered, bound);
     const lowest = topic.pending.first?.stamp;
     this.#pending.place(topic, lowest);
-    if (topic.blocked.size === 0) return;
+    if (this.#waitCount === 0 || topic.blocked.size === 0) return;
     for (const queue of topic.blocked)
       if (lowest === undefined || queue.waits.first!.stamp <= lowest) this.#serve(queue);
   }
@@ -143,14 +151,14 @@ export class PublishOrder {
 
   /** Returns a topic of the scope that may have an undispatched record with a lower stamp. */
   #findBlocker(scope: OrderScope, stamp: number): OrderedTopic | undefined {
-    const { first, items } = this.#pending;
+    const { first, size } = this.#pending;
     if (first === undefined || stamp <= first.stamp) return undefined;
     if (scope.has(first)) return first;
     const names = this.#queueOf(scope).topicNames();
-    if (items.length <= names.length) return items.find((topic) => topic.stamp < stamp && scope.has(topic));
+    if (size <= names.length) return this.#pending.findBelow(stamp, (topic) => scope.has(topic));
     for (const name of names) {
       const topic = this.#topics.get(name);
-      if (topic !== undefined && topic.heapIndex >= 0 && topic.stamp < stamp) return topic;
+      if (topic?.isPending && topic.stamp < stamp) return topic;
     }
     return undefined;
   }
@@ -228,6 +236,6 @@ export class PublishOrder {
   }
 }
 
-function shouldProgress({ heapIndex, dispatcher }: OrderedPartition): boolean {
-  return heapIndex >= 0 && dispatcher?.isWaiting === false;
+function shouldProgress({ isPending, dispatcher }: OrderedPartition): boolean {
+  return isPending && dispatcher?.isWaiting === false;
 }

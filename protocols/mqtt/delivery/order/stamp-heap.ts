@@ -10,13 +10,10 @@ export class StampedItem {
 }
 
 export class StampHeap<Item extends StampedItem> extends Heap<Item> {
-  readonly #isFair: boolean;
   #sequence = 0;
 
-  /** @param isFair serves equal stamps round-robin. Otherwise their order is arbitrary, and they cost no sifting. */
-  constructor(isFair = true) {
+  constructor() {
     super(precedes);
-    this.#isFair = isFair;
   }
 
   /** The lowest stamp of all other items; Infinity if there are none. */
@@ -36,9 +33,9 @@ export class StampHeap<Item extends StampedItem> extends Heap<Item> {
     }
   }
 
-  /** Adds or repositions an item. A fair heap puts it behind the others with the same stamp. */
+  /** Adds or repositions an item, behind the others with the same stamp. */
   override set(item: Item): void {
-    item.heapSequence = this.#isFair ? this.#sequence++ : 0;
+    item.heapSequence = this.#sequence++;
     super.set(item);
   }
 }

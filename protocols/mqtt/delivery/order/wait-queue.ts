@@ -1,47 +1,13 @@
 // The deliveries of one scope that wait for earlier records.
 import type { Scope } from '../../../mapping/scopes.ts';
 import type { Partition } from '../../../port/index.ts';
-import type { OrderedPartition } from './ordered-partition.ts';
 import { StampedItem, StampHeap } from './stamp-heap.ts';
 
 export type OrderScope = Pick<Scope, 'has' | 'partitions'>;
 
-/** One Kafka topic, which is also the smallest scope. Its stamp is the lowest of its pending partitions. */
-export class OrderedTopic extends StampedItem implements OrderScope {
-  readonly topic: string;
-  readonly pending = new StampHeap<OrderedPartition>(false);
-  /** The queues whose first delivery waits for this topic. */
-  readonly blocked = new Set<WaitQueue>();
-  readonly #members = new Set<Partition>();
-  #partitions: readonly Partition[] | undefined;
-
-  constructor(topic: string) {
-    super();
-    this.topic = topic;
-  }
-
-  get partitions(): readonly Partition[] {
-    this.#partitions ??= [...this.#members];
-    return this.#partitions;
-  }
-
-  get isEmpty(): boolean {
-    return this.#members.size === 0;
-  }
-
-  add(partition: Partition): void {
-    this.#members.add(partition);
-    this.#partitions = undefined;
-  }
-
-  delete(partition: Partition): void {
-    this.#members.delete(partition);
-    this.#partitions = undefined;
-  }
-
-  has({ topic }: { readonly topic: string }): boolean {
-    return topic === this.topic;
-  }
+/** A topic with earlier records. */
+interface Blocker {
+  readonly blocked: Set<WaitQueue>;
 }
 
 export class OrderWait extends StampedItem {
@@ -62,7 +28,7 @@ export class OrderWait extends StampedItem {
 export class WaitQueue {
   readonly scope: OrderScope;
   readonly waits = new StampHeap<OrderWait>();
-  blocker: OrderedTopic | undefined;
+  blocker: Blocker | undefined;
   isSyncing = false;
   #partitions: readonly Partition[] | undefined;
   #topicNames: readonly string[] = [];
@@ -80,7 +46,7 @@ export class WaitQueue {
     return this.#topicNames;
   }
 
-  blockOn(blocker: OrderedTopic | undefined): void {
+  blockOn(blocker: Blocker | undefined): void {
     if (blocker === this.blocker) return;
     this.blocker?.blocked.delete(this);
     this.blocker = blocker;
