@@ -77,7 +77,7 @@ export class LocalAttachment implements Attachment, SessionStorage {
   }
 
   restore(session: Session, records: StoredRecords | undefined): void {
-    const { options, qos2Recovery } = this.#host;
+    const { options, store, qos2Recovery } = this.#host;
     this.#onClaimed?.();
     this.#onClaimed = undefined;
     if (!session.principal.inProcess) {
@@ -91,6 +91,7 @@ export class LocalAttachment implements Attachment, SessionStorage {
       });
     }
     if (records === undefined) return;
+    store.index.noteAttached(this.#clientId);
     const { received } = records;
     if (received.publishes.length + received.completeUpTo.length > 0)
       this.#received = new ReceivedPublishes(received, records.session.sessionNumber, qos2Recovery);

@@ -3,25 +3,25 @@
 import { LruList, type LruNode } from '../../../../storage/base/lru-list.ts';
 
 const VALUE_BYTES_MAX = 2048;
-const NODE_BYTES = 88;
 const STRING_BYTES = 24;
+/** The kind, and the length of the value in two bytes. */
+const HEAD_BYTES = 3;
 
 /** `subscriptions` is the first chunk. `baseHead` is the start of the base record, which has the snapshot's ID. */
 const KINDS = ['session', 'subscriptions', 'baseHead', 'delivery', 'received'] as const;
 export type CachedKind = (typeof KINDS)[number];
 
-/** One-byte strings, because a small Buffer would keep its whole pool alive. */
-interface CachedValues extends Record<CachedKind, string | undefined>, LruNode<CachedValues> {
-  readonly slot: CacheSlot;
-}
+const scratch = Buffer.alloc(KINDS.length * (HEAD_BYTES + VALUE_BYTES_MAX));
 
-export interface CacheSlot {
-  cached: CachedValues | undefined;
+export interface CacheSlot extends LruNode<CacheSlot> {
+  /** The values, each after its head. It is a one-byte string, because a small Buffer would keep its whole pool alive. */
+  cached: string;
 }
 
 export class RecordCache {
   readonly #bytesMax: number;
-  readonly #order = new LruList<CachedValues>();
+  /** The slots that have a value. */
+  readonly #order = new LruList<CacheSlot>();
   #bytes = 0;
 
   constructor(bytesMax: number) {
@@ -29,50 +29,56 @@ export class RecordCache {
   }
 
   get({ cached }: Readonly<CacheSlot>, kind: CachedKind): Buffer | undefined {
-    const text = cached?.[kind];
-    return text === undefined ? undefined : Buffer.from(text, 'latin1');
+    const start = startOf(cached, kind);
+    if (start === cached.length) return undefined;
+    return Buffer.from(cached.slice(start + HEAD_BYTES, endOf(cached, start)), 'latin1');
   }
 
   /** Must be called for every committed record of these kinds. */
   apply(slot: CacheSlot, kind: CachedKind, value: Buffer | null): void {
-    if (this.#bytesMax === 0) return;
-    const text = value !== null && value.length <= VALUE_BYTES_MAX ? value.toString('latin1') : undefined;
-    const values = slot.cached ?? this.#add(slot);
-    this.#order.touch(values);
-    this.#bytes += bytesOf(text) - bytesOf(values[kind]);
-    values[kind] = text;
-    while (this.#bytes > this.#bytesMax) this.delete(this.#order.oldest!.slot);
+    const { cached } = slot;
+    const start = startOf(cached, kind);
+    const isKept = value !== null && value.length <= VALUE_BYTES_MAX && this.#bytesMax > 0;
+    if (!isKept && start === cached.length) return;
+    let length = scratch.write(cached, 'latin1');
+    if (start < length) {
+      const end = endOf(cached, start);
+      scratch.copyWithin(start, end, length);
+      length -= end - start;
+    }
+    if (isKept) {
+      scratch[length] = KINDS.indexOf(kind);
+      scratch.writeUInt16BE(value.length, length + 1);
+      scratch.set(value, length + HEAD_BYTES);
+      length += HEAD_BYTES + value.length;
+    }
+    this.delete(slot);
+    if (length === 0) return;
+    slot.cached = scratch.toString('latin1', 0, length);
+    this.#order.add(slot);
+    this.#bytes += STRING_BYTES + length;
+    while (this.#bytes > this.#bytesMax) this.delete(this.#order.oldest!);
   }
 
   delete(slot: CacheSlot): void {
-    const values = slot.cached;
-    if (values === undefined) return;
-    slot.cached = undefined;
-    this.#order.remove(values);
-    this.#bytes -= KINDS.reduce((sum, kind) => sum + bytesOf(values[kind]), NODE_BYTES);
+    if (slot.cached === '') return;
+    this.#order.remove(slot);
+    this.#bytes -= STRING_BYTES + slot.cached.length;
+    slot.cached = '';
   }
 
   clear(): void {
-    for (const { slot } of this.#order) this.delete(slot);
-  }
-
-  #add(slot: CacheSlot): CachedValues {
-    slot.cached = {
-      slot,
-      session: undefined,
-      subscriptions: undefined,
-      baseHead: undefined,
-      delivery: undefined,
-      received: undefined,
-      older: undefined,
-      newer: undefined,
-    };
-    this.#order.add(slot.cached);
-    this.#bytes += NODE_BYTES;
-    return slot.cached;
+    for (const slot of this.#order) this.delete(slot);
   }
 }
 
-function bytesOf(text: string | undefined): number {
-  return text === undefined ? 0 : STRING_BYTES + text.length;
+/** The position of a value's head, or the end of `cached` if it has no such value. */
+function startOf(cached: string, kind: CachedKind): number {
+  let start = 0;
+  while (start < cached.length && KINDS[cached.charCodeAt(start)] !== kind) start = endOf(cached, start);
+  return start;
+}
+
+function endOf(cached: string, start: number): number {
+  return start + HEAD_BYTES + (cached.charCodeAt(start + 1) << 8) + cached.charCodeAt(start + 2);
 }

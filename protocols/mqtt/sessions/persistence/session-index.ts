@@ -33,7 +33,11 @@ class Entry implements SessionTimes, CacheSlot {
   /** Subscriptions embedded in a version 1 session record. */
   inlineSubscriptionCount = 0;
   inFlightCount = 0;
-  cached: CacheSlot['cached'];
+  /** From {@link SessionIndex.noteAttached} until the next session record, the delivery record is not cached. */
+  isAttached = false;
+  cached = '';
+  older: CacheSlot | undefined;
+  newer: CacheSlot | undefined;
   /** Signed, because V8 would allocate the usual 0xFFFFFFFF separately. */
   #expirySeconds = 0;
   /** Chunk 0, which is the only chunk of most sessions. */
@@ -108,7 +112,6 @@ export class SessionIndex {
   readonly #isDeleted: (owner: Principal | undefined) => boolean;
   readonly #entries = new Map<string, Entry>();
   #topicIndex: TopicIndex | undefined;
-  #cachesConnected = true;
   #lastListener = '';
   #stopIndexing: (() => void) | undefined;
 
@@ -133,16 +136,13 @@ export class SessionIndex {
     this.#updateIndexing();
   }
 
-  /**
-   * Call once the stored sessions are loaded, if all later connections are on this node. The session and delivery records
-   * of a connected client are then not cached, because nothing reads them before its final write replaces them.
-   */
-  stopCachingConnected(): void {
-    this.#cachesConnected = false;
-  }
-
-  #isCached(entry: Entry): boolean {
-    return this.#cachesConnected || entry.disconnectedAtMs >= 0;
+  /** The client has connected to this node. Nothing reads its session and delivery records before it replaces them. */
+  noteAttached(clientId: string): void {
+    const entry = this.#entries.get(clientId);
+    if (entry === undefined) return;
+    entry.isAttached = true;
+    this.#cache.apply(entry, 'session', null);
+    this.#cache.apply(entry, 'delivery', null);
   }
 
   clientIds(): IterableIterator<string> {
@@ -243,6 +243,7 @@ export class SessionIndex {
       entry.owner?.loginRules !== owner?.loginRules;
     if (changesCounts) this.#count(clientId, entry, -1);
     entry.sessionOffset = offsetOf(value, offset);
+    entry.isAttached = false;
     entry.isPrepared = isPrepared;
     entry.expirySeconds = expirySeconds;
     entry.disconnectedAtMs = disconnectedAtMs;
@@ -250,8 +251,7 @@ export class SessionIndex {
     entry.willDelaySeconds = willDelaySeconds;
     entry.owner = owner && this.#compact(owner, entry.owner?.clientId ?? clientId);
     if (changesCounts) this.#count(clientId, entry, 1);
-    this.#cache.apply(entry, 'session', this.#isCached(entry) ? value : null);
-    if (!this.#isCached(entry)) this.#cache.apply(entry, 'delivery', null);
+    this.#cache.apply(entry, 'session', value);
   }
 
   /** Adds the client ID. Each decoded record has its own copies of the strings, so equal ones are shared. */
@@ -272,7 +272,7 @@ export class SessionIndex {
     if (entry === undefined) return undefined;
     entry.deliveryOffset = offsetOf(value, offset);
     entry.inFlightCount = 0;
-    this.#cache.apply(entry, 'delivery', this.#isCached(entry) ? value : null);
+    this.#cache.apply(entry, 'delivery', entry.isAttached ? null : value);
     if (value === null) return undefined;
     const { inFlightCount, checkpointId } = summarizeDelivery(value);
     entry.inFlightCount = inFlightCount;
