@@ -450,7 +450,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       topics,
       retained: new RetainedStandIns(retained, hub),
       userOf: (id) =>
-        clients.get(id)?.session?.owner ?? devices.history.records.get(id)?.connections[0]?.user,
+        clients.get(id)?.session?.owner ?? devices.history.records.get(id)?.lastConnection?.user,
       refreshOffsets: (scope) => hub.cluster.multiNode?.dataPlane.refreshScope(scope),
     });
     return {

@@ -26,7 +26,7 @@ const UNKNOWN_QUEUE: QueueSize = { queued: 0, queuedIsEstimate: true };
 export function lastConnectionOf(device: KnownDevice): DeviceConnection {
   const { clientId, record, addedAtMs, neverConnected } = device;
   const entry = neverConnected ? undefined : device.entry;
-  const connection = neverConnected ? undefined : record?.connections[0];
+  const connection = neverConnected ? undefined : record?.lastConnection;
   if (connection !== undefined) return connection;
   const refusal = record?.refusals[0];
   const { owner, disconnectedAtMs = -1 } = entry ?? {};

@@ -69,7 +69,7 @@ function add(context: Context, store: SessionStore, name: string, start: QueueSt
     if (isDeleted(hub.users, store.index.get(name)?.owner))
       throw new Error("The session of the name's previous user has not ended yet");
     const record = devices.history.records.get(name);
-    const user = record?.connections[0]?.user;
+    const user = record?.lastConnection?.user;
     if (
       record?.isConnected &&
       user !== name &&
@@ -78,7 +78,7 @@ function add(context: Context, store: SessionStore, name: string, start: QueueSt
       throw new Error('The connection of another user still has the client ID');
     // A generation is the time of a deletion, so an earlier connection was that of the name's previous user.
     const hasConnected =
-      user === name && (record?.connections[0]?.connectedAtMs ?? 0) >= hub.users.generationOf(name);
+      user === name && (record?.lastConnection?.connectedAtMs ?? 0) >= hub.users.generationOf(name);
     if (!hasConnected && (await needsDeferredQueue(context, store, name)))
       return write(store, name, { applied: { ...applied, deferredStart: start.commandEnds } });
     // A user that is marked as a device later keeps the session that it has, or has chosen not to have.
@@ -107,7 +107,7 @@ async function remove(
   const { hub, sessions, devices } = context;
   await sessions.settled(name);
   const record = devices.history.records.get(name);
-  const isConnected = record?.isConnected === true && record.connections[0]!.user === name;
+  const isConnected = record?.isConnected === true && record.lastConnection!.user === name;
   const isReplaced = isConnected && !hub.users.devices.removed.has(name);
   if (!isReplaced) {
     if (isConnected || isDeleted(hub.users, store.index.get(name)?.owner))

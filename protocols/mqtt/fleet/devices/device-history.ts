@@ -52,9 +52,7 @@ export class DeviceHistory {
   preview(clientId: string, departure: Departure): { state: DeviceState; isKept: boolean } | undefined {
     const record = this.#records.get(clientId);
     if (!record?.isConnected) return undefined;
-    const copy = new DeviceRecord(record.partition);
-    copy.restore(record.state);
-    copy.connections = record.connections;
+    const copy = record.copy();
     copy.disconnect(departure, this.#clock.now());
     return { state: copy.state, isKept: this.keepsStates && !isTool(clientId, copy) };
   }
@@ -77,14 +75,14 @@ export class DeviceHistory {
   expireDevice(clientId: string): void {
     const record = this.#records.get(clientId);
     if (record === undefined || record.isConnected || !this.keepsStates) return;
-    const changedAtMs = Math.max(record.connections[0]?.disconnectedAtMs ?? 0, record.refusals[0]?.atMs ?? 0);
+    const changedAtMs = Math.max(record.lastConnection?.disconnectedAtMs ?? 0, record.refusals[0]?.atMs ?? 0);
     if (ageMs(this.#clock, changedAtMs) > this.retentionMs) this.#remove(clientId, record);
   }
 
   /** Removes an offline device, unless it has connected since that time. */
   removeEarlier(clientId: string, timeMs: number): void {
     const record = this.#records.get(clientId);
-    if (record?.isConnected === false && (record.connections[0]?.connectedAtMs ?? 0) < timeMs)
+    if (record?.isConnected === false && (record.lastConnection?.connectedAtMs ?? 0) < timeMs)
       this.#remove(clientId, record);
   }
 
@@ -141,7 +139,7 @@ export class DeviceHistory {
   }
 }
 
-function isOneOff({ connectCount, connections: [last] }: DeviceRecord): boolean {
+function isOneOff({ connectCount, lastConnection: last }: DeviceRecord): boolean {
   return connectCount === 1 && last?.disconnectReason === 'client-disconnect';
 }
 
@@ -151,7 +149,7 @@ function isTool(clientId: string, record: DeviceRecord): boolean {
 }
 
 /** Client IDs that were only refused count as one user, because anyone can invent them. */
-function ownerOf({ connections: [last] }: DeviceRecord): string | null | undefined {
+function ownerOf({ lastConnection: last }: DeviceRecord): string | null | undefined {
   return last === undefined ? null : last.user;
 }
 

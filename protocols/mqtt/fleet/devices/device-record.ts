@@ -1,5 +1,6 @@
 // One device's recent connections, refusals and counters.
 
+import { NO_ITEMS, sharedIfEmpty } from '../../../../storage/base/empty.ts';
 import type {
   DeviceConnection,
   DeviceRefusal,
@@ -24,7 +25,6 @@ const EVENT_BYTES = 176;
 const NO_RECONNECTS: readonly number[] = Array.from({ length: RECONNECT_BUCKETS }, () => 0);
 /** Shared by the devices that wake less often than once an hour. */
 const ONE_RECONNECT: readonly number[] = NO_RECONNECTS.with(0, 1);
-const NONE: readonly never[] = [];
 const NO_CONNECTION = toConnection({} as Arrival, undefined, { reason: 'unknown' });
 /** A device that is refused again and again for one reason is stored only this often. */
 const REFUSAL_PERIOD_MS = 5 * 60_000;
@@ -32,9 +32,9 @@ const REFUSAL_PERIOD_MS = 5 * 60_000;
 export class DeviceRecord {
   /** The state partition of the client ID; 0 on a single node. */
   readonly partition: number;
-  /** Newest first. Only the first connection can be open. */
-  connections: readonly DeviceConnection[] = NONE;
-  refusals: readonly DeviceRefusal[] = NONE;
+  /** Only this connection can be open. */
+  lastConnection: DeviceConnection | undefined;
+  refusals: readonly DeviceRefusal[] = NO_ITEMS;
   connectCount = 0;
   refusalCount = 0;
   /** These cover only the connections that have ended. */
@@ -45,6 +45,8 @@ export class DeviceRecord {
   countedSinceMs: number | undefined;
   lastSeenMs: number | undefined;
   lastPublished: LastPublished | undefined;
+  /** Newest first. */
+  #earlier: readonly DeviceConnection[] = NO_ITEMS;
   /** Counts per bucket, newest first. */
   #reconnects = NO_RECONNECTS;
   #newestBucket = 0;
@@ -53,20 +55,25 @@ export class DeviceRecord {
     this.partition = partition;
   }
 
+  /** Newest first. */
+  get connections(): readonly DeviceConnection[] {
+    return this.lastConnection ? [this.lastConnection, ...this.#earlier] : NO_ITEMS;
+  }
+
   get isConnected(): boolean {
-    const [last] = this.connections;
+    const last = this.lastConnection;
     return last !== undefined && last.disconnectReason === undefined;
   }
 
   /** The part that is stored. Earlier connections are left out if they are all normal, and from one address. */
   get state(): DeviceState {
     const { connections, connectCount, refusalCount, published, delivered, dropped } = this;
-    const connection = connections[0] ?? NO_CONNECTION;
+    const connection = this.lastConnection ?? NO_CONNECTION;
     const isNotable = (each: DeviceConnection): boolean =>
       each.address !== connection.address || !isNormalEnd(each.disconnectReason ?? 'client-disconnect');
     return {
       connection,
-      earlier: connections.length > 1 && connections.some(isNotable) ? connections.slice(1) : undefined,
+      earlier: connections.length > 1 && connections.some(isNotable) ? this.#earlier : undefined,
       refusals: refusalCount === 0 ? undefined : { count: refusalCount, last: this.refusals },
       reconnects: this.#reconnects === NO_RECONNECTS ? undefined : [this.#newestBucket, ...this.#reconnects],
       connects: connectCount,
@@ -82,7 +89,7 @@ export class DeviceRecord {
   restore(state: DeviceState): void {
     const {
       connection,
-      earlier = NONE,
+      earlier = NO_ITEMS,
       refusals,
       reconnects,
       connects,
@@ -93,14 +100,19 @@ export class DeviceRecord {
     const { lastSeenMs, lastPublished, countedSinceMs } = state;
     Object.assign(this, { published, delivered, dropped, lastSeenMs, lastPublished, countedSinceMs });
     this.connectCount = connects;
-    if (connects > 0)
-      this.connections = [connection, ...earlier].map((each) => {
-        const { disconnectedAtMs, disconnectReason: reason, disconnectDetail: detail } = each;
-        return toConnection(each, disconnectedAtMs, reason && { reason, detail });
-      });
-    this.refusals = refusals?.last ?? NONE;
+    if (connects > 0) {
+      this.lastConnection = copyConnection(connection);
+      this.#earlier = sharedIfEmpty(earlier.map(copyConnection));
+    }
+    this.refusals = refusals?.last ?? NO_ITEMS;
     this.refusalCount = refusals?.count ?? 0;
     if (reconnects !== undefined) this.#setReconnects(reconnects[0]!, reconnects.slice(1));
+  }
+
+  copy(): DeviceRecord {
+    const copy = new DeviceRecord(this.partition);
+    copy.restore({ ...this.state, earlier: this.#earlier });
+    return copy;
   }
 
   /** Estimated memory, without the client ID. */
@@ -116,12 +128,13 @@ export class DeviceRecord {
   connect(arrival: Arrival, nowMs: number): void {
     if (this.connectCount++ > 0) this.#countReconnect(nowMs);
     else this.countedSinceMs = arrival.connectedAtMs ?? nowMs;
-    this.connections = this.connections.slice(0, CONNECTIONS_MAX - 1).toSpliced(0, 0, toConnection(arrival));
+    this.#earlier = sharedIfEmpty(this.connections.slice(0, CONNECTIONS_MAX - 1));
+    this.lastConnection = toConnection(arrival);
   }
 
   disconnect(departure: Departure, nowMs: number): void {
     const { activity, atMs = nowMs } = departure;
-    this.connections = this.connections.with(0, toConnection(this.connections[0]!, atMs, departure));
+    this.lastConnection = toConnection(this.lastConnection!, atMs, departure);
     this.lastSeenMs = activity?.lastSeenMs ?? atMs;
     if (departure.reason === 'hub-restarted' || departure.reason === 'node-lost') {
       // The counts of this connection were lost with its process, so the totals would cover no known period.
@@ -141,7 +154,7 @@ export class DeviceRecord {
     this.refusals = this.refusals.slice(0, REFUSALS_MAX - 1).toSpliced(0, 0, refusal);
     return (
       previous?.reason === refusal.reason &&
-      previous.atMs >= (this.connections[0]?.disconnectedAtMs ?? 0) &&
+      previous.atMs >= (this.lastConnection?.disconnectedAtMs ?? 0) &&
       Math.floor(previous.atMs / REFUSAL_PERIOD_MS) === Math.floor(refusal.atMs / REFUSAL_PERIOD_MS)
     );
   }
@@ -166,7 +179,7 @@ export class DeviceRecord {
     if (takeovers >= DUPLICATE_TAKEOVERS) warnings.push('duplicate-id');
     if (losses >= FLAPPING_LOSSES) warnings.push('flapping');
     const refusedAtMs = this.refusals[0]?.atMs ?? -1;
-    if (!this.isConnected && refusedAtMs >= (this.connections[0]?.disconnectedAtMs ?? 0))
+    if (!this.isConnected && refusedAtMs >= (this.lastConnection?.disconnectedAtMs ?? 0))
       warnings.push('refused');
     return warnings;
   }
@@ -186,6 +199,11 @@ export class DeviceRecord {
 
 function isNormalEnd(reason: DisconnectReason | undefined): boolean {
   return reason === 'client-disconnect' || reason === 'hub-shutdown';
+}
+
+function copyConnection(stored: DeviceConnection): DeviceConnection {
+  const { disconnectedAtMs, disconnectReason: reason, disconnectDetail: detail } = stored;
+  return toConnection(stored, disconnectedAtMs, reason && { reason, detail });
 }
 
 /** Lists every field, so that all connections share one compact object layout. */

@@ -86,7 +86,7 @@ export class Devices {
 
   /** The stored end of a connection, or else an end with the given reason. */
   #endOf(clientId: string, connection: ClientEvent, reason: DisconnectReason): ClientEvent {
-    const last = this.history.records.get(clientId)?.connections[0];
+    const last = this.history.records.get(clientId)?.lastConnection;
     const isKnown = last !== undefined && !isConnectedEvent(last) && isSameConnection(last, connection);
     return isKnown ? last : toConnection(connection, this.#hub.clock.now(), { reason });
   }
@@ -240,6 +240,6 @@ export class Devices {
 
   #announce(clientId: string, record = this.history.records.get(clientId)!): void {
     if (this.#topicName !== undefined)
-      this.#events.get(record.partition)?.add(clientId, record.connections[0]!);
+      this.#events.get(record.partition)?.add(clientId, record.lastConnection!);
   }
 }

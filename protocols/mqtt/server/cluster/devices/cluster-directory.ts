@@ -145,7 +145,7 @@ export class ClusterDirectory implements DeviceDirectory {
   #partOf(query: LiveQuery, nodeId: number): LiveQuery | undefined {
     if ('top' in query) return query;
     const { records } = this.#history;
-    const clientIds = query.clientIds.filter((id) => records.get(id)?.connections[0]?.nodeId === nodeId);
+    const clientIds = query.clientIds.filter((id) => records.get(id)?.lastConnection?.nodeId === nodeId);
     return clientIds.length === 0 ? undefined : { ...query, clientIds };
   }
 
