@@ -493,8 +493,9 @@ export class DurableSession implements SessionPersistence {
   }
 
   #wakeWaiters(count: number): void {
-    for (const resolve of this.#waiters?.splice(0, count) ?? []) resolve();
-    if (this.#waiters?.length === 0) this.#waiters = undefined;
+    if (this.#waiters === undefined) return;
+    for (const resolve of this.#waiters.splice(0, count)) resolve();
+    if (this.#waiters.length === 0) this.#waiters = undefined;
   }
 
   #sendHeldPackets(count: number): void {

@@ -143,6 +143,7 @@ export class CommandQueue implements CommandContext {
   onStored(): void {
     if (this.held?.isIdle) this.held = undefined;
     if (this.pause?.isIdle) this.pause = undefined;
+    this.#last = undefined;
     this.sender.onStored();
   }
 
@@ -429,5 +430,6 @@ export class CommandQueue implements CommandContext {
 }
 
 function without(filters: readonly string[], removed: readonly string[]): readonly string[] {
-  return sharedIfEmpty(filters.filter((filter) => !removed.includes(filter)));
+  // The result of `filter` has spare capacity.
+  return sharedIfEmpty(filters.filter((filter) => !removed.includes(filter)).slice());
 }

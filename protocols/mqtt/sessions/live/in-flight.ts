@@ -136,6 +136,7 @@ export class InFlightMessages {
 
   /** Lists the in-flight messages in original send order. */
   awaited(): (readonly [packetId: number, awaited: ExpectedAck])[] {
+    if (this.#size === 0) return [];
     if (this.#soleId !== 0) return [[this.#soleId, STORED_NAME[this.#soleAwaiting]]];
     const slots: number[] = [];
     for (let slot = 0; slot < this.#ids.length; slot++) if (this.#ids[slot] !== 0) slots.push(slot);

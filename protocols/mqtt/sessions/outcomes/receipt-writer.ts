@@ -210,20 +210,33 @@ export class ReceiptWriter {
 
   /** Returns the receipts that failed. */
   async #attempt(receipts: readonly Receipt[]): Promise<Receipt[]> {
-    const { hub, topic } = this.#host;
+    const { hub } = this.#host;
     const clientId = recipientName(hub, this.#client);
     const usesName = receipts.some((each) => each.isUnverified) && this.#host.usesName(clientId);
-    const write = async (receipt: Receipt) => {
-      if (receipt.isUnverified && (await usesName)) return undefined;
-      const json = toJson(clientId, receipt);
-      return (await topic.publish({ clientId, key: receipt.request.id, json, needsFlush: true }))?.message;
-    };
-    const failures = await Promise.all(receipts.map((receipt) => write(receipt).catch(String)));
+    const failures =
+      receipts.length === 1
+        ? [await this.#write(clientId, receipts[0]!, usesName)]
+        : await Promise.all(receipts.map((receipt) => this.#write(clientId, receipt, usesName)));
     const message = failures.find((failure) => failure !== undefined);
     if (message !== undefined && this.problem === undefined)
       hub.log.warn('mqtt-receipts-delayed', { clientId, message });
     this.problem = message;
     return receipts.filter((_, index) => failures[index] !== undefined);
+  }
+
+  /** Resolves with the reason of a failure. Never rejects. */
+  async #write(
+    clientId: string,
+    receipt: Receipt,
+    usesName: Promise<boolean> | false,
+  ): Promise<string | undefined> {
+    try {
+      if (receipt.isUnverified && (await usesName)) return undefined;
+      const record = { clientId, key: receipt.request.id, json: toJson(clientId, receipt), needsFlush: true };
+      return (await this.#host.topic.publish(record))?.message;
+    } catch (error) {
+      return String(error);
+    }
   }
 }
 

@@ -244,7 +244,6 @@ export class SessionStore {
       apply: (partition, key, value, offset) => store.apply(partition, key, value, offset),
     });
     store.index.removeOrphans();
-    store.index.stopCachingConnected();
     store.#openedStamp = hub.arrivals.next();
     hub.memory.pressure.caches.add(() => store.clearCaches());
     if (store.#hasBacklogIndex) await store.#deleteBacklogIndex();
@@ -275,7 +274,7 @@ export class SessionStore {
   }
 
   /** Writes the changes as one atomic batch. Resolves once it is on disk, or with the failure. Never rejects. */
-  async write(clientId: string, changes: SessionChanges): Promise<undefined | AppendRejected> {
+  write(clientId: string, changes: SessionChanges): Promise<undefined | AppendRejected> {
     return this.writeEncoded(this.#openTable.partitionOf(clientId), encodeChanges(clientId, changes));
   }
 
@@ -622,15 +621,7 @@ export function allCursors({ snapshot, delivery }: StoredRecords): LogPosition[]
 
 export function encodeChanges(clientId: string, changes: SessionChanges): StateRecord[] {
   const records: StateRecord[] = [];
-  const add = <Value>(
-    kind: RecordKind,
-    value: Value | null | undefined,
-    encode: (value: Value) => Buffer,
-  ): void => {
-    if (value === undefined) return;
-    records.push({ key: recordKey(kind, clientId), value: value === null ? null : encode(value) });
-  };
-  add(RECORD_KIND.SESSION, changes.session, encodeSession);
+  addRecord(records, RECORD_KIND.SESSION, clientId, changes.session, encodeSession);
   for (const [chunkNumber, subscriptions] of changes.subscriptions ?? []) {
     const value = subscriptions.length === 0 ? null : encodeSubscriptions(subscriptions);
     records.push({ key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, chunkNumber, clientId), value });
@@ -650,15 +641,30 @@ export function encodeChanges(clientId: string, changes: SessionChanges): StateR
       key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, chunkNumber, clientId),
       value: topics.length === 0 ? null : encodeOwed(topics),
     });
-  add(RECORD_KIND.CURSORS, changes.base, (base) => base.encoded);
+  addRecord(records, RECORD_KIND.CURSORS, clientId, changes.base, encodedOf);
   const { sharedSnapshot } = changes;
   if (sharedSnapshot !== undefined)
     records.push({
       key: recordKey(RECORD_KIND.CHECKPOINT, sharedSnapshot.id),
       value: sharedSnapshot.encoded,
     });
-  add(RECORD_KIND.DELIVERY, changes.delivery, encodeDelivery);
-  add(RECORD_KIND.RECEIVED, changes.received, encodeReceived);
-  add(RECORD_KIND.ADDED, changes.applied, encodeApplied);
+  addRecord(records, RECORD_KIND.DELIVERY, clientId, changes.delivery, encodeDelivery);
+  addRecord(records, RECORD_KIND.RECEIVED, clientId, changes.received, encodeReceived);
+  addRecord(records, RECORD_KIND.ADDED, clientId, changes.applied, encodeApplied);
   return records;
+}
+
+function addRecord<Value>(
+  records: StateRecord[],
+  kind: RecordKind,
+  clientId: string,
+  value: Value | null | undefined,
+  encode: (value: Value) => Buffer,
+): void {
+  if (value !== undefined)
+    records.push({ key: recordKey(kind, clientId), value: value === null ? null : encode(value) });
+}
+
+function encodedOf({ encoded }: PositionSnapshot): Buffer {
+  return encoded;
 }

@@ -11,6 +11,7 @@
 // A checkpoint takes the place of the base. A stored session that has both stays correct without its checkpoint.
 //
 // Version 1 of `c` has the same layout but no base, so it lists every cursor.
+import { NO_ENTRIES } from '../../../../storage/base/empty.ts';
 import { type HeldCommand, isEmptyHeldRecord, type QueueNotes } from './held-record.ts';
 import {
   type LogPosition,
@@ -146,9 +147,7 @@ export function encodeDelivery(delivery: StoredDelivery): Buffer {
   if (delivery.cursors !== undefined)
     writePositions(writer, replayEnds?.concat(delivery.cursors) ?? delivery.cursors);
   writer.integer(delivery.lastPacketId);
-  const indexByTopicId = new Map<string, number>();
-  for (const { topicId } of delivery.inFlight)
-    if (!indexByTopicId.has(topicId)) indexByTopicId.set(topicId, indexByTopicId.size);
+  const indexByTopicId = indexTopicIds(delivery.inFlight);
   writer.integer(indexByTopicId.size);
   for (const topicId of indexByTopicId.keys()) writer.topicId(topicId);
   writer.integer(delivery.inFlight.length);
@@ -173,6 +172,13 @@ export function encodeDelivery(delivery: StoredDelivery): Buffer {
     if (checkpoint.passedStamp !== undefined) writer.integer(checkpoint.passedStamp);
   }
   return writer.finish();
+}
+
+function indexTopicIds(inFlight: readonly StoredInFlight[]): ReadonlyMap<string, number> {
+  if (inFlight.length === 0) return NO_ENTRIES;
+  const indexes = new Map<string, number>();
+  for (const { topicId } of inFlight) indexes.getOrInsert(topicId, indexes.size);
+  return indexes;
 }
 
 /** Reads the fields that are indexed, without allocating the in-flight messages or the cursors. */

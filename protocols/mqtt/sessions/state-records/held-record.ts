@@ -11,6 +11,7 @@
 //
 // Each reads as a chunk without subscriptions. The first is valid only while the delivery record has a flag, and the
 // others only while the first counts them.
+import { NO_ITEMS } from '../../../../storage/base/empty.ts';
 import { STAMPS_PER_MS } from '../../../../storage/base/wall-time.ts';
 import { type LogPosition, openRecord, readList, readPositions, writePositions } from './log-positions.ts';
 import { type RecordParser, RecordWriter } from './record-bytes.ts';
@@ -143,8 +144,8 @@ export function isOwedChunk(chunkNumber: number): boolean {
 
 /** The further chunks of owed topics that are not the same array as before, by chunk number. */
 export function changedOwedChunks(
-  stored: QueueNotes['moreOwedTopics'] = [],
-  current: QueueNotes['moreOwedTopics'] = [],
+  stored: QueueNotes['moreOwedTopics'] = NO_ITEMS,
+  current: QueueNotes['moreOwedTopics'] = NO_ITEMS,
 ): Map<number, readonly string[]> | undefined {
   let changed: Map<number, readonly string[]> | undefined;
   for (let index = 0; index < Math.max(stored.length, current.length); index++)

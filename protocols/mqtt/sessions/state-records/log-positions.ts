@@ -10,6 +10,7 @@ export interface LogPosition {
 
 /** Version of records that contain only positions. */
 const VERSION = 1;
+const SHORT_LIST_MAX = 64;
 
 export function topicPartitionKey({ topicId, partition }: Omit<LogPosition, 'offset'>): string {
   return `${partition}/${topicId}`;
@@ -42,21 +43,36 @@ export function openRecord(
 }
 
 export function writePositions(writer: RecordWriter, positions: readonly LogPosition[]): void {
-  const byTopic = new Map<string, LogPosition[]>();
-  for (const position of positions) {
-    const topicPositions = byTopic.get(position.topicId);
-    if (topicPositions) topicPositions.push(position);
-    else byTopic.set(position.topicId, [position]);
-  }
-  writer.integer(byTopic.size);
-  for (const [topicId, topicPositions] of byTopic) {
-    writer.topicId(topicId);
-    writer.integer(topicPositions.length);
-    for (const { partition, offset } of topicPositions) {
-      writer.integer(partition);
-      writer.integer(offset);
+  const grouped = isGrouped(positions)
+    ? positions
+    : [...Map.groupBy(positions, ({ topicId }) => topicId).values()].flat();
+  let topicCount = 0;
+  for (let at = 0; at < grouped.length; at = endOfTopic(grouped, at)) topicCount++;
+  writer.integer(topicCount);
+  for (let at = 0; at < grouped.length;) {
+    const end = endOfTopic(grouped, at);
+    writer.topicId(grouped[at]!.topicId);
+    writer.integer(end - at);
+    for (; at < end; at++) {
+      writer.integer(grouped[at]!.partition);
+      writer.integer(grouped[at]!.offset);
     }
   }
+}
+
+/** Whether the list is short, and each topic's positions are adjacent. A session's cursors usually are. */
+function isGrouped(positions: readonly LogPosition[]): boolean {
+  if (positions.length > SHORT_LIST_MAX) return false;
+  for (let at = 0; at < positions.length; at = endOfTopic(positions, at))
+    for (let earlier = 0; earlier < at; earlier++)
+      if (positions[earlier]!.topicId === positions[at]!.topicId) return false;
+  return true;
+}
+
+function endOfTopic(positions: readonly LogPosition[], start: number): number {
+  let end = start + 1;
+  while (end < positions.length && positions[end]!.topicId === positions[start]!.topicId) end++;
+  return end;
 }
 
 export function readPositions(parser: RecordParser): LogPosition[] {
