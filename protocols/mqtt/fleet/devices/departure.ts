@@ -40,13 +40,8 @@ export function userOf(principal: Pick<Principal, 'name'> | undefined): string |
 }
 
 export function activityOf(session: Session, lastSeenMs: number): Activity {
-  const {
-    published,
-    delivered,
-    dropped,
-    lastPublishedTo: last,
-    lastPublishedTopic: mqttTopic = '',
-  } = session;
+  const { published, delivered, dropped, lastPublishedTo: last } = session;
+  const mqttTopic = session.lastPublishedTopic?.toString() ?? '';
   const lastPublished = last && {
     topicId: last.topicId,
     partition: last.partition,

@@ -16,6 +16,7 @@ import { type RetainedPublish, retainedRejection } from '../../delivery/retained
 import { MqttError, protocolError } from '../../errors.ts';
 import type { HookPublish } from '../../hooks.ts';
 import { REASON } from '../../reason-codes.ts';
+import { rememberTopic } from '../../sessions/live/last-topic.ts';
 import { Publish } from '../../sessions/publish/publish.ts';
 import type { PublishRejection, Route } from '../../sessions/publish/routes.ts';
 import { chosenTimestamp, statedTimestamp } from '../../sessions/publish/timestamp.ts';
@@ -154,7 +155,7 @@ function append(client: ConnectedClient, publish: Publish, route: Route): Handle
   if (record.offset >= 0) {
     const { session, context } = client;
     session.lastPublishedTo = partition;
-    session.lastPublishedTopic = route.mqttTopic;
+    session.lastPublishedTopic = rememberTopic(session.lastPublishedTopic, route.mqttTopic, client.pauseMs);
     context.hub.quotas.noteWrite(session.principal, session.clientId, end - start + record.attributes.length);
   }
   countAppend(client, publish, partition);

@@ -52,6 +52,7 @@ import { AccessHold } from './access-hold.ts';
 import { type CommandListener, outlastsConnection } from './command-listener.ts';
 import type { Forwarder } from './forwarder.ts';
 import { AWAIT, InFlightMessages } from './in-flight.ts';
+import type { LastTopic } from './last-topic.ts';
 import type { PacketRun } from './packet-run.ts';
 import type { SessionPersistence } from './session-persistence.ts';
 
@@ -205,7 +206,7 @@ export class Session implements Recipient {
   hasUnknownLoss = false;
   /** The partition of the client's last publish. */
   lastPublishedTo: Partition | undefined;
-  lastPublishedTopic: string | undefined;
+  lastPublishedTopic: LastTopic | undefined;
   /** Set while retained messages are due. */
   retained: RetainedSender | undefined;
   shared: SharedListener | undefined;
