@@ -9,6 +9,8 @@ interface ByteKeyed {
 
 export class ByteKeyedCache<Entry extends ByteKeyed> {
   readonly #slots: (Entry | undefined)[];
+  /** The hash of each slot's key, so that a miss reads no entry. Those are rarely in the CPU's cache. */
+  readonly #hashes: Int32Array;
   readonly #mask: number;
   readonly #keyBytesMax: number;
   readonly #misses = new RecentMisses();
@@ -19,18 +21,19 @@ export class ByteKeyedCache<Entry extends ByteKeyed> {
    */
   constructor(slots: number, keyBytesMax: number) {
     this.#slots = new Array<Entry | undefined>(slots).fill(undefined);
+    this.#hashes = new Int32Array(slots);
     // Every key starts at the even slot of its pair. Otherwise two keys could keep moving a stale entry onto each other.
     this.#mask = slots - 2;
     this.#keyBytesMax = keyBytesMax;
   }
 
   get(bytes: Uint8Array, start: number, end: number, seed: number): Entry | undefined {
-    const slot = hash(bytes, start, end, seed) & this.#mask;
-    const first = this.#slots[slot];
-    if (first !== undefined && first.seed === seed && keyEquals(first.key, bytes, start, end)) return first;
-    const second = this.#slots[slot ^ 1];
-    if (second !== undefined && second.seed === seed && keyEquals(second.key, bytes, start, end))
-      return second;
+    const keyHash = hash(bytes, start, end, seed);
+    const first = keyHash & this.#mask;
+    for (let slot = first; slot < first + 2; slot++) {
+      const entry = this.#hashes[slot] === keyHash ? this.#slots[slot] : undefined;
+      if (entry !== undefined && entry.seed === seed && keyEquals(entry.key, bytes, start, end)) return entry;
+    }
     return undefined;
   }
 
@@ -46,12 +49,15 @@ export class ByteKeyedCache<Entry extends ByteKeyed> {
   set(entry: Entry): void {
     const { key, seed } = entry;
     if (key.length > this.#keyBytesMax) return;
-    const slot = hash(key, 0, key.length, seed) & this.#mask;
+    const keyHash = hash(key, 0, key.length, seed);
+    const slot = keyHash & this.#mask;
     const first = this.#slots[slot];
     if (first !== undefined && !(first.seed === seed && keyEquals(first.key, key, 0, key.length))) {
       this.#slots[slot ^ 1] = first;
+      this.#hashes[slot ^ 1] = this.#hashes[slot]!;
     }
     this.#slots[slot] = entry;
+    this.#hashes[slot] = keyHash;
   }
 
   *values(): IterableIterator<Entry> {

@@ -17,12 +17,30 @@ import { type CompiledHistory, MappedTopicName, type PartitionId } from './topic
 export type CopiedHeaders = 'follow' | 'ignore';
 
 /** Where an MQTT topic is stored. */
-export interface MappedTopic {
+export class MappedTopic {
   readonly rule: CompiledRule | undefined;
   /** The overflow topic if there is no valid name. A `Route` also overflows if this topic cannot be created. */
   readonly kafkaTopic: string;
+  readonly #mqttTopic: string;
+  readonly #captures: Captures | undefined;
+
+  constructor(mqttTopic: string, kafkaTopic: string, match?: RuleMatch) {
+    this.rule = match?.rule;
+    this.kafkaTopic = kafkaTopic;
+    this.#mqttTopic = mqttTopic;
+    this.#captures = match?.captures;
+  }
+
   /** Returns the record key for a publisher. */
-  keyOf(clientId: string, user?: string): string;
+  keyOf(clientId: string, user?: string): string {
+    if (this.rule === undefined || this.kafkaTopic === OVERFLOW_TOPIC) return this.#mqttTopic;
+    return this.rule.keyOf(this.#mqttTopic, this.#captures!, clientId, user);
+  }
+}
+
+interface RuleMatch {
+  readonly rule: CompiledRule;
+  readonly captures: Captures;
 }
 
 interface CachedKey {
@@ -162,15 +180,11 @@ export class Mappings {
 
   /** @param mqttTopic a topic name that clients may publish to. */
   map(mqttTopic: string): MappedTopic {
-    const ruleMatch = firstMatch(this.#rules, mqttTopic);
-    if (ruleMatch === undefined) {
-      const kafkaTopic = mqttTopic.startsWith('$') ? OVERFLOW_TOPIC : kafkaTopicOf(mqttTopic);
-      return { rule: undefined, kafkaTopic, keyOf: () => mqttTopic };
-    }
-    const { rule, captures } = ruleMatch;
-    const kafkaTopic = rule.kafkaTopicOf(mqttTopic, captures) ?? OVERFLOW_TOPIC;
-    if (kafkaTopic === OVERFLOW_TOPIC) return { rule, kafkaTopic, keyOf: () => mqttTopic };
-    return { rule, kafkaTopic, keyOf: (clientId, user) => rule.keyOf(mqttTopic, captures, clientId, user) };
+    const match = firstMatch(this.#rules, mqttTopic);
+    if (match === undefined)
+      return new MappedTopic(mqttTopic, mqttTopic.startsWith('$') ? OVERFLOW_TOPIC : kafkaTopicOf(mqttTopic));
+    const kafkaTopic = match.rule.kafkaTopicOf(mqttTopic, match.captures) ?? OVERFLOW_TOPIC;
+    return new MappedTopic(mqttTopic, kafkaTopic, match);
   }
 
   /** Whether the mapping assigns the MQTT topic to the Kafka topic. Any name can overflow. */
@@ -241,10 +255,7 @@ export class Mappings {
   }
 }
 
-function firstMatch(
-  rules: readonly CompiledRule[],
-  mqttTopic: string,
-): { readonly rule: CompiledRule; readonly captures: Captures } | undefined {
+function firstMatch(rules: readonly CompiledRule[], mqttTopic: string): RuleMatch | undefined {
   for (const rule of rules) {
     const captures = rule.captures(mqttTopic);
     if (captures !== undefined) return { rule, captures };

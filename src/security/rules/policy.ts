@@ -130,7 +130,17 @@ export class Policy {
   }
 
   mqtt(query: Query, mqttTopic: string, storedIn: string | undefined): Verdict {
+    return this.#mqtt(query, mqttTopic, storedIn, this.roleOf(query.principal));
+  }
+
+  /** Whether {@link mqtt} allows it. A role only adds rights, so a device's own rule spares the lookup of its user. */
+  allowsMqtt(query: Query, mqttTopic: string, storedIn: string | undefined): boolean {
+    if (isAllowed(this.#mqtt(query, mqttTopic, storedIn, undefined))) return true;
     const role = this.roleOf(query.principal);
+    return role !== undefined && isAllowed(this.#mqtt(query, mqttTopic, storedIn, role));
+  }
+
+  #mqtt(query: Query, mqttTopic: string, storedIn: string | undefined, role: Role | undefined): Verdict {
     if (role === 'admin') return role;
     const isSystem = isSystemTopic(mqttTopic);
     if (isSystem && query.operation !== 'read' && !isBridgeStateTopic(mqttTopic)) return undefined;
@@ -140,11 +150,11 @@ export class Policy {
       const target = parseDelayedName(mqttTopic)?.target;
       return target === undefined
         ? undefined
-        : this.mqtt(query, target, this.mappings.map(target).kafkaTopic);
+        : this.#mqtt(query, target, this.mappings.map(target).kafkaTopic, role);
     }
     const kafkaTopic = this.#governingTopic(mqttTopic, storedIn);
     if (kafkaTopic !== undefined && !isSystem) {
-      const verdict = this.#byName(query, 'topic', kafkaTopic);
+      const verdict = this.#byNameAs(role, query, 'topic', kafkaTopic);
       if (verdict !== undefined || isReservedTopicName(kafkaTopic)) return verdict;
     }
     return this.#rules.byTopic(query, 'allow', mqttTopic) ?? byRole(role, query.operation, 'topic');
@@ -297,7 +307,10 @@ export class Policy {
 
   /** Decides access to a named resource from the user's role and the rules of that kind, ignoring `mqtt` rules. */
   #byName(query: Query, kind: ResourceKind, name: string): Verdict {
-    const role = this.roleOf(query.principal);
+    return this.#byNameAs(this.roleOf(query.principal), query, kind, name);
+  }
+
+  #byNameAs(role: Role | undefined, query: Query, kind: ResourceKind, name: string): Verdict {
     if (role === 'admin') return role;
     const literalOnly = needsLiteralRule(query.operation, kind, name);
     return (

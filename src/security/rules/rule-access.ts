@@ -139,7 +139,7 @@ export class RuleAccess implements Access {
   ): boolean {
     if (operation === 'write') {
       const decision = this.#writes.of(principal, mqttTopic, kafkaTopic);
-      decision.write ??= isAllowed(this.policy.mqtt({ principal, operation }, mqttTopic, kafkaTopic));
+      decision.write ??= this.policy.allowsMqtt({ principal, operation }, mqttTopic, kafkaTopic);
       return decision.write;
     }
     if (this.#prefixes.covers(principal, mqttTopic, kafkaTopic)) return true;
@@ -149,7 +149,7 @@ export class RuleAccess implements Access {
   }
 
   #decideRead(principal: Principal, mqttTopic: string, kafkaTopic: string | undefined): boolean {
-    if (!isAllowed(this.policy.mqtt({ principal, operation: 'read' }, mqttTopic, kafkaTopic))) return false;
+    if (!this.policy.allowsMqtt({ principal, operation: 'read' }, mqttTopic, kafkaTopic)) return false;
     if (kafkaTopic !== undefined && this.#prefixes.countMiss(principal))
       this.#prefixes.learn(this.policy, principal, mqttTopic, kafkaTopic);
     return true;

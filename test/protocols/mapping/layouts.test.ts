@@ -56,8 +56,9 @@ test.prop([anyRule, level, level], { seed: 1, numRuns: 200 })(
   (rule, hall, line) => {
     const mappings = new Mappings({ rules: [rule] });
     const mqttTopic = `p/${hall}/${line}`;
-    const { kafkaTopic, keyOf } = mappings.map(mqttTopic);
-    expect(deliveryOf([rule], kafkaTopic, keyOf('')).messageTopic).toBe(mqttTopic);
+    const mapped = mappings.map(mqttTopic);
+    const { kafkaTopic } = mapped;
+    expect(deliveryOf([rule], kafkaTopic, mapped.keyOf('')).messageTopic).toBe(mqttTopic);
     for (const filter of [mqttTopic, `p/${hall}/#`, `+/+/${line}`].map(filterPattern)) {
       expect(mapsTo(kafkaTopic, filter, mappings.rules)).toBe(true);
       expect(rulesReaching(filter, kafkaTopic, mappings.rules)).toContain(0);

@@ -7,7 +7,7 @@ import { isBridgeStateTopic } from '../../../mapping/bridge-names.ts';
 import { ByteKeyedCache, keyEquals } from '../../../mapping/byte-keyed-cache.ts';
 import { isReservedTopic } from '../../../mapping/default-mapping.ts';
 import { mappingOf } from '../../../mapping/hub-mapping.ts';
-import type { MappedTopic, Mappings } from '../../../mapping/mappings.ts';
+import { MappedTopic, type Mappings } from '../../../mapping/mappings.ts';
 import { OVERFLOW_TOPIC } from '../../../mapping/overflow-topic.ts';
 import type { CompiledRule } from '../../../mapping/rule.ts';
 import { parseSparkplugTopic } from '../../../mapping/sparkplug-topic.ts';
@@ -239,7 +239,7 @@ export class Routes {
   withheld({ mqttTopic }: Route, timestampMs: number | undefined): Route | undefined {
     if (timestampMs === undefined || !this.#hub.erasures.withholds(mqttTopic, timestampMs)) return undefined;
     const topic = WITHHELD_PREFIX + mqttTopic;
-    return new Route(this.#hub, Buffer.from(topic), topic, false, overflowing(topic), 0);
+    return new Route(this.#hub, Buffer.from(topic), topic, false, new MappedTopic(topic, OVERFLOW_TOPIC), 0);
   }
 
   /** Indexes a publish to the overflow topic, and warns about the first one for each cause. */
@@ -318,7 +318,14 @@ export class Routes {
   }
 
   #createDelayed(key: Buffer, isKept: boolean, topic: string): Route {
-    const route = new Route(this.#hub, key, topic, isKept, overflowing(topic), REASON.TOPIC_NAME_INVALID);
+    const route = new Route(
+      this.#hub,
+      key,
+      topic,
+      isKept,
+      new MappedTopic(topic, OVERFLOW_TOPIC),
+      REASON.TOPIC_NAME_INVALID,
+    );
     const delayed = parseDelayedName(topic);
     route.delay =
       delayed === undefined
@@ -326,10 +333,6 @@ export class Routes {
         : { seconds: delayed.seconds, target: this.#create(Buffer.from(delayed.target), isKept) };
     return route;
   }
-}
-
-function overflowing(topic: string): MappedTopic {
-  return { rule: undefined, kafkaTopic: OVERFLOW_TOPIC, keyOf: () => topic };
 }
 
 interface Aliasing {

@@ -1,4 +1,8 @@
+import * as fc from 'fast-check';
 import { expect, it, vi } from 'vitest';
+import { OVERFLOW_TOPIC } from '../../../../protocols/mapping/overflow-topic.ts';
+import { DELAY_TOPIC } from '../../../../protocols/records/delay-topic.ts';
+import { isAllowed } from '../../../../src/security/rules/policy.ts';
 import { RuleAccess } from '../../../../src/security/rules/rule-access.ts';
 import { accessOf, allow, ann, deny } from './rule-fixture.ts';
 
@@ -22,7 +26,7 @@ it('keeps no decision for a lone message, and keeps those of a burst, a gateway 
   const { rules, access, publishRound } = busyAccess();
   rules.push(allow('read', 'mqtt', 'notices'));
   access.invalidate();
-  const decisions = vi.spyOn(access.policy, 'mqtt');
+  const decisions = vi.spyOn(access.policy, 'allowsMqtt');
   const decisionsOf = (work: () => unknown) => {
     decisions.mockClear();
     work();
@@ -82,4 +86,32 @@ it('the latest decision is not used after a change, for another user or for anot
     access.invalidate();
     expect(allows()).toBe(false);
   }
+});
+
+it('a check that tries the rules before the role agrees with the explained verdict', async () => {
+  const ruleOf = fc.constantFrom(allow, deny);
+  const operationOf = fc.constantFrom(...OPERATIONS);
+  const resourceOf = fc.constantFrom(
+    ...['#', 'a/#', '$SYS/#', '$delayed/#'].map((name) => ['mqtt', name] as const),
+    ...['*', 'a', '__consumer_offsets'].map((name) => ['topic', name] as const),
+  );
+  await fc.assert(
+    fc.property(
+      fc.array(fc.tuple(ruleOf, operationOf, resourceOf), { maxLength: 4 }),
+      fc.constantFrom(undefined, 'viewer', 'operator', 'admin'),
+      operationOf,
+      fc.constantFrom('a/b', 'c', '$SYS/a', '$delayed/5/a/b'),
+      fc.constantFrom(undefined, 'a', '__consumer_offsets', DELAY_TOPIC, OVERFLOW_TOPIC),
+      (rules, role, operation, topic, storedIn) => {
+        const access = accessOf(
+          rules.map(([rule, each, resource]) => rule(each, ...resource)),
+          [],
+          role,
+        );
+        const verdict = access.policy.mqtt({ principal: ann, operation }, topic, storedIn);
+        expect(access.allowsMqtt(ann, operation, topic, storedIn)).toBe(isAllowed(verdict));
+      },
+    ),
+    { numRuns: 2000 },
+  );
 });

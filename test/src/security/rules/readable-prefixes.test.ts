@@ -9,7 +9,7 @@ const deniedBy = (access: RuleAccess) =>
 
 it('a subscriber of many topics needs few decisions, and gains no other right', () => {
   const access = accessOf([HALL, deny('read', 'topic', 'secret')]);
-  const decisions = vi.spyOn(access.policy, 'mqtt');
+  const decisions = vi.spyOn(access.policy, 'allowsMqtt');
   expect(deniedBy(access)).toEqual([]);
   expect(decisions.mock.calls.length).toBeLessThan(20);
   expect(access.allowsMqtt(ann, 'read', 'plant/hallway/1', 'plant')).toBe(false);
