@@ -18,9 +18,9 @@ const defined = (value, more = {}) => ({ name: 'T', alias: 1, type: INT32, value
 const sample = (value, more = {}) => ({ alias: 1, value, ...more });
 
 /** A Kafka topic of its own, with Sparkplug below a prefix. Later messages go to lower partitions. */
-async function openSite() {
+async function openSite(config = {}) {
   const name = `site${++siteCount}`;
-  const partitions = await hub.createTopic(name, PARTITIONS);
+  const partitions = await hub.createTopic(name, PARTITIONS, config);
   const group = `${name}/7/spBv1.0/g`;
   const partitionOf = new Map();
   const ask = async (path, parameters) => {
@@ -139,6 +139,34 @@ it('orders the messages of one millisecond by their arrival', async () => {
   await send('NBIRTH/n', 3, bdSeq(3), defined(4));
   await send('NDATA/n', 3, sample(5));
   expect(await timeline('NDATA/n', 4)).toBe('1 - 3 5');
+});
+
+it('names the data before and after a rebirth of the same millisecond', async () => {
+  const { group, send } = await openSite();
+  await send('NBIRTH/n', 0, defined(1));
+  await send('NDATA/n', 1, sample(2));
+  await send('NBIRTH/n', 1, defined(3, { name: 'U' }));
+  await send('NDATA/n', 1, sample(4));
+  const { body } = await hub.series({ filter: `${group}/NDATA/n`, field: '*', from: T0, step: '1h' });
+  expect(body.series).toMatchObject([
+    { field: 'values.T', points: [{ count: 2, last: 2 }] },
+    { field: 'values.U', points: [{ count: 2, last: 4 }] },
+  ]);
+});
+
+it('gives the same values from the disk cache', async () => {
+  const { name, group, send, timeline } = await openSite({ 'segment.bytes': '1048576' });
+  await send('NBIRTH/n', 0, bdSeq(1), defined(1));
+  await send('NDATA/n', 1, sample(2));
+  await send('NDEATH/n', 1, bdSeq(1));
+  await send('NBIRTH/n', 2, bdSeq(2), defined(3));
+  await send('NDATA/n', 2, sample(4));
+  const filler = { topic: `${name}/filler`, timeMs: T0, value: Buffer.alloc(600_000, 'x') };
+  for (const log of hub.hub.topics.get(name).partitions)
+    for (let count = 0; count < 3; count++) await appendReadings(log, [filler]);
+  await hub.series({ filter: `${group}/#`, from: T0 });
+  expect((await hub.cacheFiles()).length).toBeGreaterThanOrEqual(PARTITIONS);
+  expect(await timeline('NDATA/n', 3)).toBe('1 - 4');
 });
 
 it.each([

@@ -81,7 +81,7 @@ export class Births {
     if (hasWaited || message.offset >= (this.#indexed?.ends[message.partition] ?? 0))
       await this.#catchUp(topic);
     const { births } = this.#indexed!;
-    const indexed = births.index.find(birthTopic, message);
+    const indexed = await births.find(birthTopic, message);
     const birth = indexed && (await this.#load(births, indexed));
     onHeld?.(this.#definitionsBytes);
     return birth;

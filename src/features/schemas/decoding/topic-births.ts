@@ -14,7 +14,7 @@ import { readRanges } from '../../../../protocols/records/read-ranges.ts';
 import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
 import { KeyedMutex } from '../../../../storage/base/keyed-mutex.ts';
 import { Semaphore } from '../../../../storage/base/semaphore.ts';
-import { BirthIndex, type IndexedBirth } from './birth-index.ts';
+import { BirthIndex, type IndexedBirth, type LogPosition } from './birth-index.ts';
 import type {
   BirthChange,
   BirthKey,
@@ -143,21 +143,46 @@ export class TopicBirths implements BirthListener {
     });
   }
 
+  /** The birth that describes the record. Rejects if a read fails. */
+  async find(mqttTopic: string, record: LogPosition): Promise<IndexedBirth | undefined> {
+    const birth = this.index.find(mqttTopic, record);
+    if (birth?.timestampMs !== record.timestampMs || birth.partition === record.partition) return birth;
+    const earlier = this.index.find(mqttTopic, { ...record, timestampMs: record.timestampMs - 1 });
+    if (earlier === undefined || earlier.digest === birth.digest) return birth;
+    // A backlog can deliver a device's last data and its rebirth within one millisecond.
+    const stampOf = async (position: LogPosition) =>
+      (await this.#read(position, (cursor) => cursor.arrivalStamp)) ?? 0;
+    const stamp = await stampOf(record);
+    return stamp > 0 && stamp < (await stampOf(birth)) ? earlier : birth;
+  }
+
   /** Returns the reduced birth message, or undefined if it is lost. Rejects if a read fails. */
   async load(birth: IndexedBirth): Promise<Buffer | undefined> {
-    const { hub, table, reduce } = this.#services;
+    const { table, reduce } = this.#services;
     const { partition, sourceOffset, stateOffset } = birth;
     const stored = stateOffset === undefined ? undefined : await table.read(stateOffset);
-    const log = hub.topics.getById(this.#topicId)?.partitions[partition];
-    if (stored !== undefined || log === undefined) return stored;
-    const cursor = hub.cursor();
-    for await (const range of readRanges(log, sourceOffset, sourceOffset + 1, { maxBytes: 1 }))
-      for (cursor.reset(range); cursor.nextBatch();)
-        while (cursor.nextRecord())
-          if (cursor.offset === sourceOffset) return await reduce(payloadOf(cursor));
+    const found =
+      stored ??
+      (await this.#read({ partition, offset: sourceOffset }, (cursor) => reduce(payloadOf(cursor))));
+    if (found !== undefined) return found;
     // The birth may have been copied and removed meanwhile.
     await table.sync();
     return birth.stateOffset === stateOffset ? undefined : this.load(birth);
+  }
+
+  /** Returns undefined if the record has left the log. */
+  async #read<Result>(
+    { partition, offset }: Omit<LogPosition, 'timestampMs'>,
+    use: (cursor: RecordCursor) => Result | Promise<Result>,
+  ): Promise<Result | undefined> {
+    const { hub } = this.#services;
+    const log = hub.topics.getById(this.#topicId)?.partitions[partition];
+    if (log === undefined) return undefined;
+    const cursor = hub.cursor();
+    for await (const range of readRanges(log, offset, offset + 1, { maxBytes: 1 }))
+      for (cursor.reset(range); cursor.nextBatch();)
+        while (cursor.nextRecord()) if (cursor.offset === offset) return await use(cursor);
+    return undefined;
   }
 
   /** Stores the partition's new births, and then its progress. Rejects if that fails. */
