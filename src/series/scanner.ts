@@ -6,14 +6,11 @@ import { AttributeFilter, type BatchCursor } from '../../storage/read/index.ts';
 import { looksEncoded, valueSchemaHeader } from '../features/schemas/decoding/encoded-record.ts';
 import { type Block, BUCKET_BYTES_MAX, bucketBytesMax, isFullSize, SCANNED_BYTES_MAX } from './block.ts';
 import { BucketTable } from './buckets.ts';
+import { DeferredValues } from './deferred-values.ts';
 import type { ExtractedRecord, ExtractSelection } from './extracts/format.ts';
 import { MessageReader, plainValue, VALUE_BYTES_MAX } from './message-reader.ts';
-import type { DeferredValue, ScanJob } from './scan-job.ts';
+import type { ScanJob } from './scan-job.ts';
 import { isInPart } from './states.ts';
-
-/** Bounds the decoding that one job leaves to the main thread. */
-const ENCODED_RECORDS_MAX = 8192;
-const ENCODED_BYTES_MAX = 1024 * 1024;
 
 export interface RecordSelector {
   /** A record is not selected if its first attribute has this name, but its value lacks the prefix. */
@@ -25,7 +22,7 @@ export interface RecordSelector {
 
 export class Scanner {
   readonly blocks: Block[] = [];
-  encoded: DeferredValue[] | undefined;
+  readonly deferred: DeferredValues;
   readonly #job: ScanJob;
   readonly #cursor: BatchCursor;
   readonly #filter: AttributeFilter;
@@ -38,10 +35,10 @@ export class Scanner {
   #minMs = Number.POSITIVE_INFINITY;
   #maxMs = Number.NEGATIVE_INFINITY;
   #scannedBytes = 0;
-  #encodedBytes = 0;
 
   constructor(job: ScanJob, cursor: BatchCursor, selector: RecordSelector) {
     this.#job = job;
+    this.deferred = new DeferredValues(job);
     this.#filter = new AttributeFilter(selector.attributeName, selector.prefix);
     this.#cursor = cursor;
     this.#selector = selector;
@@ -57,9 +54,14 @@ export class Scanner {
       if (read === undefined || read.nextOffset <= this.#end) break;
       const range = markCommittedOnly({ ...read });
       bytes += range.end - range.start;
-      if (this.#skipIfLate(range)) continue;
+      // The deferred values belong to the last block.
+      if (this.deferred.isEmpty && this.#skipIfLate(range)) continue;
       this.#scan(range);
-      if (this.encoded !== undefined || this.#end < range.nextOffset) break;
+      if (this.#end < range.nextOffset) break;
+      if (!this.deferred.isEmpty) {
+        if (this.deferred.isThinning && !this.#isFull) continue;
+        break;
+      }
       if (!isFullSize(this.#scannedBytes, this.#table.byteLength, this.#table.columns.length)) continue;
       const isLarge = this.#table.byteLength >= BUCKET_BYTES_MAX / 2;
       this.#closeBlock();
@@ -148,11 +150,7 @@ export class Scanner {
   }
 
   get #isFull(): boolean {
-    return (
-      this.#table.byteLength >= bucketBytesMax(this.#table.columns.length) ||
-      this.encoded?.length === ENCODED_RECORDS_MAX ||
-      this.#encodedBytes >= ENCODED_BYTES_MAX
-    );
+    return this.#table.byteLength >= bucketBytesMax(this.#table.columns.length) || this.deferred.isFull;
   }
 
   #add(topic: string, record: RecordCursor | ExtractedRecord): void {
@@ -173,8 +171,7 @@ export class Scanner {
     if (header === undefined && !looksEncoded(record, topic)) return false;
     const { bytes, valueStart, valueEnd, offset, timestampMs, arrivalStamp } = record;
     const value = new Uint8Array(bytes.subarray(valueStart, valueEnd));
-    this.encoded ??= [];
-    this.encoded.push({
+    this.deferred.add({
       topic,
       offset,
       timestampMs,
@@ -182,7 +179,6 @@ export class Scanner {
       value,
       header: header && new Uint8Array(header),
     });
-    this.#encodedBytes += value.length + topic.length;
     return true;
   }
 

@@ -63,7 +63,7 @@ async function run(job: ScanJob): Promise<ScanReply> {
     await scanner.run(async () => ranges.pop());
     freeBuffer(source.batches.bytes);
   }
-  return { blocks: scanner.blocks, encoded: scanner.encoded, progress: reader?.progress };
+  return { blocks: scanner.blocks, encoded: scanner.deferred.list(), progress: reader?.progress };
 }
 
 function extend(job: ExtractJob): ExtractReply {

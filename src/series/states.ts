@@ -14,21 +14,20 @@ import {
   sparkplugMessage,
 } from '../../protocols/mapping/sparkplug-topic.ts';
 import type { RecordCursor } from '../../protocols/port/index.ts';
+import { DATE_MS_MAX } from '../../storage/base/time-text.ts';
 import type { BucketTable, Column, Position } from './buckets.ts';
 import { bucketStart, epochGrid, type Grid, type Selection, type TimeRange } from './query.ts';
 import type { SparkplugMetrics } from './samples.ts';
 
 /** A node's death is matched with its birth, so each needs its own row. */
 const EVERY_MESSAGE = epochGrid(1);
-/** A grid with a longer step is one bucket, which the end of a range divides. */
-const STEP_MS_MAX = 365 * 86_400_000;
 
 export interface StateSample extends Position {
   readonly messageMs: number;
   readonly isHistorical: boolean;
 }
 
-/** The stamp of a historical sample is 0, so that its late arrival gives it no precedence. */
+/** The stamp of a historical sample is -1, so that its late arrival gives it no precedence. */
 export interface StateEvent extends Position {
   readonly value: number;
 }
@@ -36,6 +35,11 @@ export interface StateEvent extends Position {
 export interface StateColumn extends Omit<Column, 'source'> {
   /** In no particular order. */
   events(): StateEvent[];
+}
+
+/** The buckets of any other grid end at the steps of their query. */
+export function isOneBucket({ stepMs }: Grid): boolean {
+  return stepMs >= DATE_MS_MAX;
 }
 
 export function isInPart(
@@ -76,12 +80,11 @@ export class StateWriter {
     const dated = column.kind === 'current' ? ({ ...column, kind: 'dated' } as const) : column;
     const grid = this.#grid;
     if (isHistorical) {
-      this.#addRow(table, dated, value, { ...sample, stamp: 0 }, grid);
+      this.#addRow(table, dated, value, { ...sample, stamp: -1 }, grid);
       return;
     }
     this.#addRow(table, column, value, { ...sample, timestampMs: messageMs }, grid);
-    const isHidden =
-      grid.stepMs <= STEP_MS_MAX && bucketStart(grid, timestampMs) === bucketStart(grid, messageMs);
+    const isHidden = !isOneBucket(grid) && bucketStart(grid, timestampMs) === bucketStart(grid, messageMs);
     if (dated !== column && timestampMs < messageMs && !isHidden)
       this.#addRow(table, dated, value, sample, grid);
   }

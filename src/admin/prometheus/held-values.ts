@@ -151,9 +151,10 @@ function later(
   const isEnded = (event: StateEvent): boolean => end !== undefined && compareEvents(event, end) < 0;
   const arrived = current && !isEnded(current) ? current : undefined;
   if (dated === undefined || isEnded(dated)) return arrived;
-  return arrived === undefined || dated.timestampMs > arrived.timestampMs || dated.stamp > arrived.stamp
-    ? dated
-    : arrived;
+  if (arrived === undefined || dated.timestampMs > arrived.timestampMs) return dated;
+  // The fraction of an offset orders the samples of one message.
+  const arrivalOrder = dated.stamp - arrived.stamp || Math.floor(dated.offset) - Math.floor(arrived.offset);
+  return arrivalOrder > 0 ? dated : arrived;
 }
 
 function lastUntil(events: Events, timeMs: number): StateEvent | undefined {

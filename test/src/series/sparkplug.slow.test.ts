@@ -1,5 +1,6 @@
 // The series of Sparkplug metrics, and the values that PromQL holds between their changes.
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { TopicDecoder } from '../../../src/features/schemas/decoding/value-decoder.ts';
 import { compressed, INT32, INT64, sparkplug } from '../../helpers/sparkplug.ts';
 import { appendReadings, HOUR, MINUTE, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
 
@@ -152,6 +153,25 @@ it('names the data before and after a rebirth of the same millisecond', async ()
     { field: 'values.T', points: [{ count: 2, last: 2 }] },
     { field: 'values.U', points: [{ count: 2, last: 4 }] },
   ]);
+});
+
+it('finds the last sample of each metric without decoding those before it', async () => {
+  const { name, group, send, instant, timeline } = await openSite();
+  await send('NBIRTH/n', 0, defined(0), defined(0, { name: 'U', alias: 2 }));
+  const records = Array.from({ length: 600 }, (_, index) => ({
+    topic: `${group}/NDATA/n`,
+    timeMs: at(1) + index * 500,
+    value: sparkplug(
+      sample(index, { timeMs: at(1) + index * 500 - 1000 }),
+      ...(index % 250 === 7 ? [sample(index, { alias: 2 })] : []),
+    ),
+  }));
+  await appendReadings(hub.hub.topics.partition(name, 0), records);
+  const decode = vi.spyOn(TopicDecoder.prototype, 'toJson');
+  expect(await instant(`mqtt_value{topic=~"${name}/.+"}`, 10)).toBe('599,507');
+  expect(decode.mock.calls.length).toBeLessThan(10);
+  decode.mockRestore();
+  expect(await timeline('NDATA/n', 7)).toBe('0 2 122 242 362 482 599');
 });
 
 it('gives the same values from the disk cache', async () => {
