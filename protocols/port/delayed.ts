@@ -107,7 +107,7 @@ export interface DelayedQuery {
   readonly limit: number;
   matches(view: DelayedView, message: DelayedMessage): boolean;
   /** Called for each listed message, so that a page need not hold the payloads. */
-  onPayload?(id: string, payload: Buffer | null): void;
+  onListed?(id: string, message: DelayedMessage): void;
 }
 
 /** The queue has one partition. Its leader delivers the messages, and alone can describe, list and cancel them. */
@@ -122,7 +122,7 @@ export interface DelayQueue {
   /** A page can be short of the limit although `next` is set. Rejects if the log cannot be read. */
   list(query: DelayedQuery): Promise<{ readonly items: DelayedView[]; readonly next: string | undefined }>;
   /** Rejects if the log cannot be read. */
-  get(id: string): Promise<DelayedView | undefined>;
+  get(id: string): Promise<{ readonly view: DelayedView; readonly message: DelayedMessage } | undefined>;
   /** `busy`: an append has begun, or another cancellation. */
   cancel(id: string): Promise<'cancelled' | 'not-found' | 'busy' | AppendRejected>;
 }

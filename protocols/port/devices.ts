@@ -187,7 +187,7 @@ export interface DeviceQuery {
   /** The last client ID of the previous page. */
   readonly after?: string | undefined;
   readonly limit: number;
-  /** A case-insensitive substring of the client ID, the user or the address. */
+  /** A case-insensitive substring of the client ID, the user, the address or the customer. */
   readonly search?: string | undefined;
   readonly user?: string | undefined;
   /** A prefix of the address. */
@@ -203,6 +203,8 @@ export interface DeviceQuery {
   readonly sort: DeviceOrder;
   /** The client IDs with a denied request. The node of the connection knows them, and need not be the coordinator. */
   readonly denied?: ReadonlySet<string> | undefined;
+  /** Where devices are added, the other clients of these listeners are browser tabs, unless they have a session. */
+  readonly webSocketListeners?: ReadonlySet<string>;
 }
 
 export interface DevicePage {
@@ -213,7 +215,7 @@ export interface DevicePage {
   readonly isPartial: boolean;
   /** All devices, whatever the query. */
   readonly totals: Readonly<Record<'connected' | 'offline' | 'never-connected' | DeviceWarning, number>>;
-  /** The departed clients that only the state `transient` selects. They are not in `totals`. */
+  /** The departed clients and browser tabs that only the state `transient` selects. They are not in `totals`. */
   readonly transient: number;
 }
 

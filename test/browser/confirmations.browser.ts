@@ -13,10 +13,6 @@ const configOf = async (topic: string, name: string) =>
   (await site.api(`topics/${topic}`)).config.find((entry) => entry.name === name)?.value;
 const topicNames = async () => (await site.api('topics')).items.map(({ topic }) => topic);
 
-async function seesBeside(label: string, message: string) {
-  await ui.sees(message, ui.scope.locator('.field', { has: ui.page.getByLabel(label, { exact: true }) }));
-}
-
 async function register(subject: string) {
   await fetch(`${site.hub.adminUrl}/subjects/${subject}/versions`, {
     method: 'POST',
@@ -32,7 +28,10 @@ it('needs a unit for a retention, and asks with the number of records that it de
   await ui.click('Edit', ui.row('retention.ms'));
   await ui.fill({ Value: '30' });
   await enter();
-  await seesBeside('Value', '"30" needs a unit');
+  await ui.seesBeside('Value', '"30" needs a unit');
+  await ui.fill({ Value: '10min' });
+  await enter();
+  await ui.sees('0 of 5 records now, and up to 5 within an hour');
   await ui.fill({ Value: '1ms' });
   await enter();
   await ui.sees('This deletes at least 5 of 5 records');
@@ -96,17 +95,17 @@ it('shows errors as sentences beside their fields', async () => {
   ] as const) {
     await ui.fill(fields);
     await ui.click('Create');
-    await seesBeside(label, message);
+    await ui.seesBeside(label, message);
   }
   await ui.confirm('Cancel');
   await ui.open('records', { topic: 'kept' });
   await ui.fill({ Partitions: 'one' });
   await ui.click('Search');
-  await seesBeside('Partitions', 'Partitions must be a comma-separated list of numbers.');
+  await ui.seesBeside('Partitions', 'Partitions must be a comma-separated list of numbers.');
   await ui.open('publish');
   await ui.fill({ Topic: 'kept/#' });
   await enter();
-  await seesBeside('Topic', 'A topic must not contain + or #.');
+  await ui.seesBeside('Topic', 'A topic must not contain + or #.');
 });
 
 it('only previews a reset on Enter, and resets partitions without a commit too', async () => {
@@ -144,7 +143,7 @@ it('asks before a message creates a topic', async () => {
 it('asks before an empty payload clears a retained message', async () => {
   await site.api('mqtt/publish', { topic: 'orders/1', payload: 'on', retain: true });
   await ui.click('MQTT message');
-  await ui.fill({ Retain: true, Topic: 'orders/1' });
+  await ui.fill({ Payload: '', Retain: true, Topic: 'orders/1' });
   await enter();
   await ui.sees('deletes the retained message of orders/1');
   expect((await site.api('mqtt/retained')).items).toHaveLength(1);
@@ -180,7 +179,7 @@ it("turns a topic's validation on and off, and warns if the subject has no schem
   await register('kept-value');
   await ui.fill({ 'Keep invalid messages in': 'absent' });
   await ui.click('Turn on');
-  await seesBeside('Keep invalid messages in', 'does not exist');
+  await ui.seesBeside('Keep invalid messages in', 'does not exist');
   await ui.fill({ 'Keep invalid messages in': '' });
   await ui.confirm('Turn on');
   await expect(site.api('topics/kept/records', { value: 'text' })).rejects.toThrow('schema_mismatch');

@@ -103,6 +103,13 @@ export class Dashboard {
       .toContain(text);
   }
 
+  async seesBeside(label: string, message: string): Promise<void> {
+    await this.sees(
+      message,
+      this.scope.locator('.field', { has: this.page.getByLabel(label, { exact: true }) }),
+    );
+  }
+
   /** Waits until a table column, counted from 1, has exactly these cells. */
   async seesColumn(column: number, cells: readonly string[], within = this.scope): Promise<void> {
     await expect

@@ -49,15 +49,18 @@ it('lists the devices, and marks those that need attention', async () => {
 
   await ui.page.reload();
   await ui.seesColumn(1, [HTML, FLAPPER, 'twin', `typo${HTML}`]);
-  await ui.seesColumn(3, [HTML, HTML, 'admin', '–']);
-  await ui.seesColumn(5, ['2', '0', '0', '0']);
+  await ui.seesColumn(
+    3,
+    [HTML, HTML, 'admin', '–'].map((user) => `${user}\n127.0.0.1`),
+  );
+  await ui.seesColumn(4, ['2', '0', '0', '0']);
   await ui.sees('Connected 1 Offline 3 Flapping 1 Duplicate ID 1 Refused 1');
   await ui.sees(`Not authorized to publish to "forbidden/${HTML}"`, ui.row(FLAPPER));
 });
 
 it('filters, searches and sorts', async () => {
   await ui.click('Reconnects');
-  await ui.seesColumn(6, ['3', '2', '0', '0']);
+  await ui.seesColumn(5, ['3', '2', '0', '0']);
   await ui.click('Warnings');
   await ui.seesColumn(1, ['twin', FLAPPER, `typo${HTML}`]);
   await ui.fill({ Search: 'ADMIN' });
@@ -130,7 +133,7 @@ it('deletes a session', async () => {
   await ui.open('devices', { id: HTML });
   await ui.click('Delete session');
   await ui.confirm('Delete session');
-  await ui.seesColumn(5, ['0', '0', '0', '0']);
+  await ui.seesColumn(4, ['0', '0', '0', '0']);
 });
 
 it('shows an added device as never connected, and says when commands cannot wait for it', async () => {

@@ -48,8 +48,13 @@ export class FleetSite {
     this.hub = await startConfiguredHub(cwd, file);
   }
 
-  async mqtt(name: string, password: string, options: IClientOptions = {}): Promise<MqttClient> {
-    const client = await connectAsync(`mqtts://127.0.0.1:${this.hub.mqttPort}`, {
+  async mqtt(
+    name: string,
+    password: string,
+    options: IClientOptions = {},
+    url = `mqtts://127.0.0.1:${this.hub.mqttPort}`,
+  ): Promise<MqttClient> {
+    const client = await connectAsync(url, {
       clientId: name,
       username: name,
       password,

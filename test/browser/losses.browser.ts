@@ -40,3 +40,17 @@ it("reviews a sink's dead letter, and sends its record again", async () => {
   await expect.poll(() => endpoint.values).toEqual(['accepted', 'refused']);
   await ui.page.getByText('1 dead letter').waitFor({ state: 'detached' });
 });
+
+it('dismisses only the dead letters that it showed', async () => {
+  endpoint.answer = ({ body }) => (String(body).includes('refused') ? 422 : 200);
+  const reject = async (count: number) => {
+    for (const value of ['refused', 'accepted']) await site.api('topics/orders/records', { value });
+    await expect.poll(async () => (await site.api('sinks/hook/given-up')).items).toHaveLength(count);
+  };
+  await reject(1);
+  await ui.ask('Dismiss');
+  await ui.sees('Stop reporting 1 dead letter?');
+  await reject(2);
+  await ui.confirm('Dismiss');
+  expect((await site.api('sinks/hook/given-up')).items).toMatchObject([{ offset: 4 }]);
+});

@@ -62,15 +62,16 @@ export class Site {
     return producer;
   }
 
-  /** Calls the API as an administrator. With a body, the method is POST. */
-  async api(path: string, body?: object) {
+  /** Calls the API as an administrator. With a body, the default method is POST. */
+  async api(path: string, body?: object, method = body ? 'POST' : 'GET') {
     const login = this.isSecure ? { authorization: `Basic ${btoa(`admin:${PASSWORD}`)}` } : {};
     const response = await fetch(`${this.hub.adminUrl}/api/v1/${path}`, {
-      headers: { ...login, 'content-type': 'application/json' },
-      ...(body && { method: 'POST', body: JSON.stringify(body) }),
+      headers: { ...login, ...(body && { 'content-type': 'application/json' }) },
+      method,
+      ...(body && { body: JSON.stringify(body) }),
     });
     if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
-    return response.json();
+    return response.status === 204 ? undefined : response.json();
   }
 
   async close(): Promise<void> {

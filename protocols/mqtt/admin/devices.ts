@@ -79,7 +79,9 @@ export function createDeviceAdmin(
 
   async function select(query: DeviceQuery) {
     const nowMs = hub.clock.now();
-    const matches = deviceMatcher(query);
+    const matches = deviceMatcher(query, (clientId) => hub.users.deviceLogins?.customers.of(clientId));
+    // Without added devices, a WebSocket client is as likely to be one.
+    const tabListeners = hub.users.devices.added.size > 0 ? query.webSocketListeners : undefined;
     const totals = {
       connected: 0,
       offline: 0,
@@ -99,12 +101,12 @@ export function createDeviceAdmin(
       for (const warning of warnings) totals[warning]++;
       // A removed device may keep trying to connect. It is then listed only among the refused ones.
       const isRemoved = device.removedAtMs !== undefined && !device.record?.isConnected;
-      const state = stateOf(device, warnings);
+      const state = isBrowserTab(device, tabListeners) ? 'transient' : stateOf(device, warnings);
       if (isRemoved) {
         if (query.state !== 'refused') continue;
       } else if (state === 'transient') transient++;
       else totals[state]++;
-      if (matches(device, warnings)) selected.push(device);
+      if (matches(device, state, warnings)) selected.push(device);
     }
     return { selected, totals, transient };
   }
@@ -219,35 +221,55 @@ function withDenial(
   return denied?.has(clientId) ? [...warnings, 'denied'] : warnings;
 }
 
-function stateOf(device: KnownDevice, warnings: readonly DeviceWarning[]) {
+type DeviceState = 'connected' | 'offline' | 'never-connected' | 'transient';
+
+function stateOf(device: KnownDevice, warnings: readonly DeviceWarning[]): DeviceState {
   if (device.record?.isConnected) return 'connected';
   if (device.neverConnected) return 'never-connected';
   return warnings.length === 0 && isTransient(device) ? 'transient' : 'offline';
 }
 
-/** A departed client such as a browser tab. A crash loses the count of publishes, so its clients may be devices. */
+function isBrowserTab(device: KnownDevice, listeners: ReadonlySet<string> | undefined): boolean {
+  if (listeners === undefined || (device.addedAtMs ?? device.removedAtMs ?? device.entry) !== undefined)
+    return false;
+  return listeners.has(lastConnectionOf(device).listener ?? '');
+}
+
+/** A departed client such as a command-line subscriber. A crash loses the count of publishes, so its clients may be devices. */
 function isTransient({ record, entry, addedAtMs }: KnownDevice): boolean {
   if (addedAtMs !== undefined || entry !== undefined || record?.published !== 0) return false;
   const reason = record.connections[0]?.disconnectReason ?? 'unknown';
   return reason !== 'hub-restarted' && reason !== 'node-lost' && reason !== 'unknown';
 }
 
-function deviceMatcher({ after, search, user, address, state }: DeviceQuery) {
+function deviceMatcher(
+  { after, search, user, address, state }: DeviceQuery,
+  customerOf: (clientId: string) => string | undefined,
+) {
   const substring = search?.toLowerCase();
-  const hasState = (device: KnownDevice, warnings: readonly DeviceWarning[]): boolean => {
-    if (state === undefined) return Boolean(search) || stateOf(device, warnings) !== 'transient';
+  const hasState = (
+    device: KnownDevice,
+    current: DeviceState,
+    warnings: readonly DeviceWarning[],
+  ): boolean => {
+    if (state === undefined) return Boolean(search) || current !== 'transient';
+    // A user's connections include its browser tabs.
+    if (state === 'connected' && user !== undefined) return device.record?.isConnected === true;
     if (state === 'connected' || state === 'offline' || state === 'never-connected' || state === 'transient')
-      return state === stateOf(device, warnings);
+      return state === current;
     return state === 'warning' ? warnings.length > 0 : warnings.includes(state);
   };
-  return (device: KnownDevice, warnings: readonly DeviceWarning[]): boolean => {
-    if ((after !== undefined && device.clientId <= after) || !hasState(device, warnings)) return false;
+  return (device: KnownDevice, current: DeviceState, warnings: readonly DeviceWarning[]): boolean => {
+    if ((after !== undefined && device.clientId <= after) || !hasState(device, current, warnings))
+      return false;
     if ((substring ?? user ?? address) === undefined) return true;
     const last = lastConnectionOf(device);
     return (
       (user === undefined || last.user === user) &&
       (address === undefined || last.address?.startsWith(address) === true) &&
-      [device.clientId, last.user, last.address].some((text) => text?.toLowerCase().includes(substring ?? ''))
+      [device.clientId, last.user, last.address, customerOf(device.clientId)].some((text) =>
+        text?.toLowerCase().includes(substring ?? ''),
+      )
     );
   };
 }

@@ -177,6 +177,7 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
 
   getDelayQueue: DELAY_LEADER,
   listDelayedMessages: DELAY_LEADER,
+  getDelayedMessage: DELAY_LEADER,
   cancelDelayedMessage: DELAY_LEADER,
 
   listSinks: list<SinkView>({

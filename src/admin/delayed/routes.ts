@@ -1,16 +1,27 @@
 // Routes that describe, list and cancel delayed messages. In a cluster they run on the leader of the delay topic.
+
 import * as z from 'zod';
-import type { DelayedView, DelayQueue, DelaySummary, Principal } from '../../../protocols/port/index.ts';
+import type {
+  DelayedView,
+  DelayQueue,
+  DelaySummary,
+  Principal,
+  DelayedMessage as StoredMessage,
+} from '../../../protocols/port/index.ts';
 import { DELAY_TOPIC } from '../../../protocols/records/delay-topic.ts';
 import { auditDenial, requireAccess } from '../http/access.ts';
+import { bytesToText } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { encodeCursor, invalidCursorError, nameQuery, pageQuery, pageSchema } from '../http/paging.ts';
+import { admitRead } from '../http/read-quota.ts';
 import { booleanQuery, count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { type PayloadPreview, payloadPreviewSchema, previewOf } from '../mqtt/payload-preview.ts';
 
 const ID = /^[0-9a-f]{32}$/;
+
+const params = z.strictObject({ id: z.string().regex(ID, 'must be 32 hex digits') });
 
 const UNUSED: DelaySummary = {
   pending: 0,
@@ -57,6 +68,7 @@ const messageSchema = z
     payload: payloadPreviewSchema
       .optional()
       .meta({ description: 'With `payloads`, unless the value is null.' }),
+    key: payloadPreviewSchema.optional().meta({ description: 'With `keys`, if a Kafka record has one.' }),
   })
   .meta({
     id: 'DelayedMessage',
@@ -115,6 +127,7 @@ export function delayedRoutes(server: HttpServer, target: AdminTarget): void {
         topic: z.string().max(65_535).optional().meta({ description: 'Only this target topic.' }),
         user: z.string().max(1024).optional().meta({ description: 'Only the messages of this user.' }),
         payloads: booleanQuery('Adds the start of each payload.'),
+        keys: booleanQuery('Adds the start of each key.'),
       }),
       response: { 200: messagePage, ...errorResponses },
     },
@@ -127,15 +140,34 @@ export function delayedRoutes(server: HttpServer, target: AdminTarget): void {
         view.user === (query.user ?? view.user) &&
         view.topic.toLowerCase().includes(search) &&
         allows(target, principal, 'read', view);
-      const payloads = new Map<string, { payload: PayloadPreview }>();
-      const onPayload = (id: string, value: Buffer | null): void => {
-        if (query.payloads && value !== null) payloads.set(id, { payload: previewOf(value) });
+      const contents = new Map<string, Contents>();
+      const onListed = (id: string, message: StoredMessage): void => {
+        const { key, payload } = contentsOf(message, previewOf);
+        contents.set(id, { ...(query.payloads && { payload }), ...(query.keys && { key }) });
       };
       const page = await servedQueue(target)
-        ?.list({ after, limit, matches, onPayload })
+        ?.list({ after, limit, matches, onListed })
         .catch(throwUnreadable);
-      const items = page?.items.map((view) => ({ ...view, ...payloads.get(view.id) })) ?? [];
+      const items = page?.items.map((view) => ({ ...view, ...contents.get(view.id) })) ?? [];
       return { items, next: page?.next === undefined ? null : encodeCursor(page.next) };
+    },
+  });
+
+  server.get('/api/v1/delayed/messages/:id', {
+    config: { role: 'viewer', errorCodes: ['not_found', 'quota_exceeded', 'not_ready'] },
+    schema: {
+      operationId: 'getDelayedMessage',
+      summary: 'Get a pending delayed message with its whole key and payload.',
+      tags: ['delayed'],
+      params,
+      response: { 200: messageSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { id } }) => {
+      const quota = admitRead(hub, principal);
+      const found = await servedQueue(target)?.get(id).catch(throwUnreadable);
+      if (found === undefined || !allows(target, principal, 'read', found.view)) throw notPending(id);
+      quota.charge(found.view.bytes);
+      return { ...found.view, ...contentsOf(found.message, wholeOf) };
     },
   });
 
@@ -145,12 +177,12 @@ export function delayedRoutes(server: HttpServer, target: AdminTarget): void {
       operationId: 'cancelDelayedMessage',
       summary: 'Cancel a delayed message. The caller needs write access to its target.',
       tags: ['delayed'],
-      params: z.strictObject({ id: z.string().regex(ID, 'must be 32 hex digits') }),
+      params,
       response: { 200: messageSchema, ...errorResponses },
     },
     handler: async ({ principal, params: { id } }) => {
       const queue = servedQueue(target);
-      const view = await queue?.get(id).catch(throwUnreadable);
+      const view = (await queue?.get(id).catch(throwUnreadable))?.view;
       if (queue === undefined || view === undefined) throw notPending(id);
       if (!allows(target, principal, 'write', view)) {
         if (!allows(target, principal, 'read', view)) throw notPending(id);
@@ -172,6 +204,18 @@ export function delayedRoutes(server: HttpServer, target: AdminTarget): void {
       });
     },
   });
+}
+
+type Contents = Pick<DelayedMessage, 'key' | 'payload'>;
+
+function contentsOf(message: StoredMessage, format: (bytes: Buffer) => PayloadPreview): Contents {
+  const key = message.protocol === 'kafka' ? message.key : null;
+  return { ...(key && { key: format(key) }), ...(message.value && { payload: format(message.value) }) };
+}
+
+function wholeOf(bytes: Buffer): PayloadPreview {
+  const { text, encoding } = bytesToText(bytes);
+  return { value: text, valueEncoding: encoding, bytes: bytes.length };
 }
 
 /** Undefined if no message was ever delayed. @throws AdminError */

@@ -83,7 +83,7 @@ export const devicePageSchema = z
       .meta({ description: 'All devices by state and warning, whatever the filters.' }),
     transient: count.meta({
       description:
-        'Departed clients that were not added, have no session and never published. Not in `totals`.',
+        'Clients that were not added and have no session: departed ones that never published and, where devices are added, WebSocket clients. Not in `totals`.',
     }),
     partial: z.boolean().meta({
       description:

@@ -21,7 +21,7 @@ const DENIALS_MAX = 20;
 
 const listQuery = pageQuery.extend({
   search: pageQuery.shape.search.meta({
-    description: 'Case-insensitive substring of the client ID, the user or the address.',
+    description: 'Case-insensitive substring of the client ID, the user, the address or the customer.',
   }),
   user: z.string().max(1024).optional().meta({ description: 'The exact user name.' }),
   address: z.string().max(256).optional().meta({ description: 'The start of the address.' }),
@@ -52,7 +52,18 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
       const { devices } = requireMqttAdmin(target, principal, 'describe');
       const { user, address, state, sort = 'name' } = query;
       const denied = new Set((query as { denied?: string[] }).denied);
-      const page = await devices.list({ ...nameQuery(query), user, address, state, sort, denied });
+      const webSocketListeners = new Set(
+        target.listeners().flatMap(({ name, protocol }) => (protocol === 'mqtt-ws' ? name : [])),
+      );
+      const page = await devices.list({
+        ...nameQuery(query),
+        user,
+        address,
+        state,
+        sort,
+        denied,
+        webSocketListeners,
+      });
       return {
         items: page.items.map((view) => toDeviceItem(view, target)),
         next: nextCursor({ names: page.items.map(({ clientId }) => clientId), hasMore: page.hasMore }),

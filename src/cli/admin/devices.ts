@@ -79,7 +79,7 @@ export function addDeviceCommands(cli: CommandLine): Command {
     ],
     { isDefault: true },
   )
-    .option('--search <text>', 'show only devices whose ID, user or address contains this text')
+    .option('--search <text>', 'show only devices whose ID, user, address or customer contains this text')
     .option('--by-user <name>', 'show only the devices of this user')
     .option('--address <prefix>', 'show only devices whose address starts with this text')
     .addOption(new Option('--state <state>', 'show only devices in this state').choices(states))
@@ -117,7 +117,9 @@ export function addDeviceCommands(cli: CommandLine): Command {
           options.output === 'table' &&
           (state === undefined ? !search : state === 'offline')
         )
-          io.err(`Departed clients that never published: ${transient}. --state transient lists them.\n`);
+          io.err(
+            `Browser tabs, and departed clients that never published: ${transient}. --state transient lists them.\n`,
+          );
       }),
     );
   addAdminCommand(devices, 'show', "show a device's subscriptions, will and last connections", [

@@ -1,6 +1,7 @@
 import type { GroupReset, OffsetChange } from '../../admin/groups/offset-routes.ts';
 import type { Commit } from '../api/changes.ts';
 import { path, query } from '../api/client.ts';
+import { checkKafkaTopic } from '../format/names.ts';
 import { formatCount, plural } from '../format/numbers.ts';
 import { toAddressTime } from '../format/times.ts';
 import { Input, Select, useFields } from '../ui/controls.tsx';
@@ -73,7 +74,7 @@ function ResetForm({ note, url, close }: ResetProps & { note: string }) {
     <Form submit="Preview" onSubmit={preview} onCancel={close}>
       <p class="muted">{note}</p>
       <div class="fields">
-        <Input label="Topic" placeholder="All" {...bind('topic')} />
+        <Input label="Topic" placeholder="All" check={checkKafkaTopic} {...bind('topic')} />
         <Select label="Reset to" options={TARGETS} {...bind('target')} />
       </div>
       {target === 'time' && <TimeInput label="Value" required {...bind('to')} />}

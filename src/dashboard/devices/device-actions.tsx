@@ -5,7 +5,10 @@ import { plural } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Confirm } from '../ui/confirm.tsx';
 import { CancelMessages } from './cancel-messages.tsx';
+import { CustomerActions } from './customer.tsx';
 import { formatWaiting, getDevice } from './device.ts';
+import { EraseDevice } from './erasure.tsx';
+import { useHasDeviceLogins } from './logins.ts';
 import { RemoveDevice } from './remove-device.tsx';
 import { SendCommand } from './send-command.tsx';
 
@@ -14,6 +17,7 @@ const contentsOf = (device: DeviceDetail): string =>
 
 export function DeviceActions({ device }: { device: DeviceDetail }) {
   const { clientId, connected, persistent, addedAtMs, will } = device;
+  const isAdmin = useHasDeviceLogins();
   async function deleteSession(commit: Commit, { queued: confirmed }: DeviceDetail) {
     await commit('DELETE', path`mqtt/sessions/${clientId}`, undefined, { confirmed });
     navigate(link('devices'));
@@ -48,6 +52,8 @@ export function DeviceActions({ device }: { device: DeviceDetail }) {
           )}
         </Confirm>
       )}
+      {isAdmin && addedAtMs !== undefined && <CustomerActions device={device} />}
+      {isAdmin && <EraseDevice name={clientId} />}
       {addedAtMs !== undefined && <RemoveDevice name={clientId} />}
     </>
   );

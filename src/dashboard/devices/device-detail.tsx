@@ -24,6 +24,8 @@ import { DeviceActions } from './device-actions.tsx';
 import { DeviceDeliveries } from './device-deliveries.tsx';
 import { DeviceMessages } from './device-messages.tsx';
 import { DeviceSetup } from './device-setup.tsx';
+import { ErasureProgress } from './erasure.tsx';
+import { useHasDeviceLogins } from './logins.ts';
 
 const DENIAL_COLUMNS: Column<DenialItem>[] = [
   { title: 'Time', class: 'optional muted', cell: ({ atMs }) => <Time ms={atMs} /> },
@@ -69,6 +71,7 @@ const SUBSCRIPTION_COLUMNS: Column<Detail['subscriptions'][number]>[] = [
 
 export function DeviceDetail({ clientId }: { clientId: string }) {
   const resource = useApi<Detail>(path`mqtt/devices/${clientId}`);
+  const isAdmin = useHasDeviceLogins();
   const topics = resource.data?.topics;
   const setup = topics && <DeviceSetup device={resource.data!} topics={topics} />;
   return (
@@ -96,6 +99,7 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
               device.subscriptions.every(({ prepared }) => prepared) && (
                 <div class="notice warning">This device has not subscribed, so it receives no commands.</div>
               )}
+            {isAdmin && <ErasureProgress name={clientId} />}
             <Summary device={device} />
             {device.neverConnected && setup}
             <DeviceDeliveries clientId={clientId} />

@@ -45,8 +45,16 @@ const COLUMNS: Column<DeviceItem>[] = [
     ),
   },
   { title: 'State', class: 'fill wrap', cell: (device) => <State device={device} /> },
-  { title: 'User', class: 'optional muted device-user', cell: ({ user }) => user ?? '–' },
-  { title: 'Address', class: 'optional muted', cell: formatAddress },
+  {
+    title: 'User and address',
+    class: 'optional muted short',
+    cell: (device) =>
+      [device.user ?? '–', formatAddress(device)].map((text, line) => (
+        <div key={line} title={text}>
+          {text}
+        </div>
+      )),
+  },
   { title: 'Queued', class: 'number device-queue', cell: (device) => formatQueued(device) },
   { title: 'Reconnects', class: 'number optional', cell: ({ reconnects }) => formatCount(reconnects) },
   { title: 'Dropped', class: 'number optional', cell: ({ counters }) => formatCount(counters.dropped) },
@@ -54,8 +62,8 @@ const COLUMNS: Column<DeviceItem>[] = [
 
 const CUSTOMER: Column<DeviceItem> = {
   title: 'Customer',
-  class: 'optional',
-  cell: ({ customer }) => customer ?? '–',
+  class: 'optional short',
+  cell: ({ customer }) => <span title={customer}>{customer ?? '–'}</span>,
 };
 
 function columnsFor(devices: readonly DeviceItem[]): Column<DeviceItem>[] {
@@ -98,7 +106,7 @@ export function DeviceList() {
         value={sort}
         onChange={(value) => setParams({ sort: value })}
       />
-      <SearchBox placeholder="ID, user or address" />
+      <SearchBox placeholder="ID, user, address, customer" />
     </>
   );
   const selection = state && (WARNINGS[state as Warning]?.label ?? STATES[state] ?? 'Transient');
@@ -126,7 +134,10 @@ export function DeviceList() {
           </a>
         )}
         {Boolean(page.data?.transient) && (
-          <a href={link('devices', { state: 'transient' })} title="Departed clients that never published">
+          <a
+            href={link('devices', { state: 'transient' })}
+            title="Browser tabs, and departed clients that never published"
+          >
             <Stat label="Transient" value={formatCount(page.data?.transient)} />
           </a>
         )}

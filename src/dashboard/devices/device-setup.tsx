@@ -38,6 +38,11 @@ export function DeviceSetup({ device, topics }: { device: DeviceItem; topics: De
         ]}
       />
       <p class="muted">
+        If the password is lost, run this beside devices.csv, which then has the new one. The old password
+        ends at once.
+      </p>
+      <TextBlock>polylog devices passwd {shellWord(name)} --replace --old-until now</TextBlock>
+      <p class="muted">
         To try the login, replace PASSWORD. These commands act as the device.
         {device.connected && <b> They disconnect it.</b>}
         {device.queued > 0 && <b> They take its {formatWaiting(device)}, which it then never gets.</b>}

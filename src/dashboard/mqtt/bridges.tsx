@@ -25,9 +25,14 @@ const TONES = {
 const COLUMNS: Column<BridgeItem>[] = [
   {
     title: 'Bridge',
-    cell: ({ name, session }) => <a href={link('consumers', { protocol: 'mqtt', id: session })}>{name}</a>,
+    class: 'key',
+    cell: ({ name, session, url }) => (
+      <>
+        <a href={link('consumers', { protocol: 'mqtt', id: session })}>{name}</a>
+        <span class="muted">{url}</span>
+      </>
+    ),
   },
-  { title: 'Remote broker', class: 'optional muted', cell: (bridge) => bridge.url },
   {
     title: 'State',
     class: 'fill',
@@ -35,6 +40,9 @@ const COLUMNS: Column<BridgeItem>[] = [
       <>
         <Badge tone={TONES[bridgeState(bridge)]}>{bridgeState(bridge)}</Badge>{' '}
         {nodeId !== undefined && <Badge>node {nodeId}</Badge>}
+        <div class="muted wrap">
+          Since <Time ms={bridge.sinceMs} />
+        </div>
         {error !== null && <div class="wrap">{error}</div>}
         {notes.map((note) => (
           <div key={note} class="muted wrap">
@@ -44,7 +52,6 @@ const COLUMNS: Column<BridgeItem>[] = [
       </>
     ),
   },
-  { title: 'Since', class: 'optional muted', cell: (bridge) => <Time ms={bridge.sinceMs} /> },
   { title: 'Queued', class: 'number', cell: (bridge) => formatQueued(bridge) },
   { title: 'Sent', class: 'number optional', cell: (bridge) => formatCount(bridge.sent) },
   { title: 'Received', class: 'number optional', cell: (bridge) => formatCount(bridge.received) },
@@ -52,6 +59,7 @@ const COLUMNS: Column<BridgeItem>[] = [
   { title: 'Drops', class: 'number', cell: (bridge) => formatCount(bridge.dropped) },
   {
     title: '',
+    class: 'buttons',
     cell: ({ name, undismissed }) => (
       <>
         {(undismissed?.hasUnknownLoss || Boolean(undismissed?.lost)) && <DismissLosses name={name} />}

@@ -32,16 +32,21 @@ function initialFields(record: LogRecord | undefined) {
   };
 }
 
+export function useKafkaFields(record: LogRecord | undefined) {
+  const initial = useMemo(() => initialFields(record), []);
+  return [...useFields(initial), initial] as const;
+}
+
 export function KafkaEditor({
+  fields: [values, bind, , initial],
   record,
   onStored,
 }: {
+  fields: ReturnType<typeof useKafkaFields>;
   record: LogRecord | undefined;
   /** Called with undefined when a new attempt starts. */
   onStored(position: Position | undefined): void;
 }) {
-  const initial = useMemo(() => initialFields(record), [record]);
-  const [values, bind] = useFields(initial);
   const { topic, key, keyEncoding, value, valueEncoding } = values;
   const isTombstone = valueEncoding === 'null';
   // The original's partition and MQTT topic would override another topic or key.

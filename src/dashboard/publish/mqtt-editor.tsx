@@ -13,15 +13,15 @@ import { DOUBT, deliver, describeClearing } from './deliver.tsx';
 import { type Pair, PairsEditor } from './pairs-editor.tsx';
 
 interface Props {
-  record: LogRecord | undefined;
+  fields: ReturnType<typeof useMqttFields>;
   message: MqttForm | undefined;
   /** Called with undefined when a new attempt starts. */
   onStored(position: Position | undefined): void;
 }
 
-export function MqttEditor({ record, message, onStored }: Props) {
+export function useMqttFields(record: LogRecord | undefined, message: MqttForm | undefined) {
   const payload = useMemo(() => record && editableValue(record, 'textarea'), [record]);
-  const [values, bind] = useFields({
+  return useFields({
     topic: message?.topic ?? '',
     payload: payload?.value ?? '',
     payloadEncoding: String(payload?.valueEncoding ?? 'utf8'),
@@ -34,6 +34,9 @@ export function MqttEditor({ record, message, onStored }: Props) {
     expirySeconds:
       message?.expirySeconds === undefined ? '' : formatQuantity('duration', message.expirySeconds * 1000),
   });
+}
+
+export function MqttEditor({ fields: [values, bind], message, onStored }: Props) {
   function publish() {
     const body = {
       ...values,

@@ -7,8 +7,8 @@ import { useParams } from '../state/route.ts';
 import { Segmented } from '../ui/controls.tsx';
 import { Card, PageHeader } from '../ui/layout.tsx';
 import { Loaded } from '../ui/states.tsx';
-import { KafkaEditor } from './kafka-editor.tsx';
-import { MqttEditor } from './mqtt-editor.tsx';
+import { KafkaEditor, useKafkaFields } from './kafka-editor.tsx';
+import { MqttEditor, useMqttFields } from './mqtt-editor.tsx';
 
 const PROTOCOL_LABELS: Record<string, string> = { mqtt: 'MQTT message', kafka: 'Kafka record' };
 
@@ -49,15 +49,40 @@ function Resend({ url }: { url: string }) {
 function Composer({ record, message }: { record?: LogRecord; message?: MqttForm | undefined }) {
   const [form, setForm] = useState(record && !record.mqtt ? 'kafka' : 'mqtt');
   const [stored, setStored] = useState<Position>();
+  const mqttFields = useMqttFields(record, message);
+  const kafkaFields = useKafkaFields(record);
+  /** Each form keeps its own fields. The payload moves along, and so does the topic if the other form has none. */
+  function changeForm(next: string) {
+    const [[mqtt, , setMqtt], [kafka, , setKafka]] = [mqttFields, kafkaFields];
+    const isTombstone = kafka.valueEncoding === 'null';
+    if (next === form) return;
+    if (next === 'mqtt')
+      setMqtt({
+        ...mqtt,
+        topic: mqtt.topic || kafka.topic,
+        payload: isTombstone ? '' : kafka.value,
+        payloadEncoding: isTombstone ? 'utf8' : kafka.valueEncoding,
+      });
+    else
+      setKafka({
+        ...kafka,
+        topic: kafka.topic || mqtt.topic,
+        ...(!(isTombstone && mqtt.payload === '') && {
+          value: mqtt.payload,
+          valueEncoding: mqtt.payloadEncoding,
+        }),
+      });
+    setForm(next);
+  }
   return (
     <Card
       title={record ? 'Resend record' : 'New message'}
-      actions={<Segmented label="Send as" options={PROTOCOL_LABELS} value={form} onChange={setForm} />}
+      actions={<Segmented label="Send as" options={PROTOCOL_LABELS} value={form} onChange={changeForm} />}
     >
       {form === 'kafka' ? (
-        <KafkaEditor record={record} onStored={setStored} />
+        <KafkaEditor fields={kafkaFields} record={record} onStored={setStored} />
       ) : (
-        <MqttEditor record={record} message={message} onStored={setStored} />
+        <MqttEditor fields={mqttFields} message={message} onStored={setStored} />
       )}
       {stored && (
         <div class="notice good" role="status">

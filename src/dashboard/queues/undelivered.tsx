@@ -75,8 +75,10 @@ async function dismiss(
   url: string,
   { records = [], lost, deadLetters }: Omit<Dismissal, 'text'>,
 ) {
-  const bodies =
-    records.length > 0 ? inRequests(records).map((part) => ({ records: part })) : [{ lost, deadLetters }];
+  const bodies = [
+    ...inRequests(records).map((part) => ({ records: part })),
+    ...(lost || deadLetters ? [{ lost, deadLetters }] : []),
+  ];
   for (const body of bodies) await commit('POST', `${url}/given-up:dismiss`, body);
 }
 

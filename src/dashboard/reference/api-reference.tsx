@@ -42,9 +42,10 @@ function Routes({ api, search }: { api: OpenApi; search: string }) {
     .flatMap(([path, methods]) =>
       Object.entries(methods).map(([method, operation]) => ({ path, method, operation })),
     )
-    .filter(({ method, path, operation }) =>
-      `${method} ${path} ${operation.summary}`.toLowerCase().includes(search),
-    );
+    .filter(({ method, path, operation }) => {
+      const text = `${method} ${path} ${operation.summary} ${operation.operationId}`.toLowerCase();
+      return search.split(/\s+/).every((word) => text.includes(word));
+    });
   if (routes.length === 0) return <Empty title="No matching routes" />;
   return (
     <Schemas.Provider value={api.components.schemas}>

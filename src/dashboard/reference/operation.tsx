@@ -8,6 +8,7 @@ interface Body {
 }
 
 export interface Operation {
+  operationId: string;
   summary: string;
   tags: string[];
   'x-role'?: string;

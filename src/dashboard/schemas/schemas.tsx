@@ -4,6 +4,7 @@ import { Card, PageHeader } from '../ui/layout.tsx';
 import { SearchBox } from '../ui/paged-table.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
+import { RegisterSchema } from './register.tsx';
 import { topicOf } from './registry.ts';
 import { SchemaById } from './schema-by-id.tsx';
 import { SubjectDetail } from './subject-detail.tsx';
@@ -23,8 +24,8 @@ function SubjectList({ topic }: { topic: string | undefined }) {
     <Empty title="No matches">No name contains “{search}”.</Empty>
   ) : (
     <Empty title="No schemas yet">
-      Register {topic ? `${topic}-value` : 'one'} with <code>polylog schemas</code>, or set a serializer's{' '}
-      <code>schema.registry.url</code> to this address.
+      Register {topic ? `${topic}-value` : 'one'} here, or set a serializer's <code>schema.registry.url</code>{' '}
+      to this address.
     </Empty>
   );
   return (
@@ -34,7 +35,9 @@ function SubjectList({ topic }: { topic: string | undefined }) {
         note={
           topic ? <a href={link('schemas')}>← All subjects</a> : 'Avro, JSON Schema and Protobuf, by subject.'
         }
-      />
+      >
+        <RegisterSchema subject={topic && `${topic}-value`} />
+      </PageHeader>
       <Card title={topic ? `Subjects of ${topic}` : 'Subjects'} actions={<SearchBox />}>
         <Loaded resource={subjects}>
           {(names) => (

@@ -8,15 +8,18 @@ import { Loaded } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
 import { TextBlock } from '../ui/text-block.tsx';
 import { Differences } from './differences.tsx';
+import { RegisterSchema } from './register.tsx';
 import { type RegisteredVersion, schemaText, TYPE_NAMES, topicOf, versionUrl } from './registry.ts';
 import { ValidatedTopics } from './validated-topics.tsx';
 
 export function SubjectDetail({ subject }: { subject: string }) {
   const versions = useApi<number[]>(path`/subjects/${subject}/versions`);
+  const latest = useApi<RegisteredVersion>(versionUrl(subject, 'latest')).data;
   const topic = topicOf(subject);
   return (
     <>
       <PageHeader title={subject} note={<a href={link('schemas')}>← All subjects</a>}>
+        {latest && <RegisterSchema base={latest} />}
         {topic && !versions.error && (
           <a class="button primary" href={link('records', { topic })}>
             Browse records

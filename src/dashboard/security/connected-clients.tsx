@@ -12,6 +12,6 @@ export function ConnectedClients({ user }: { user: string }) {
   const { data } = useApi<DeviceList>(withQuery('mqtt/devices', query), 0);
   if (data === undefined) return null;
   return isPattern
-    ? `The hub has ${plural(data.totals.connected, 'connected MQTT client')}.`
+    ? `The hub has ${plural(data.totals.connected, 'connected device')}.`
     : `The user has ${data.next ? 'over ' : ''}${plural(data.items.length, 'connected MQTT client')}.`;
 }

@@ -2,6 +2,7 @@ import { useState } from 'preact/hooks';
 import type { AddedRules, RuleItem } from '../../admin/security/rules.ts';
 import { type Commit, send } from '../api/changes.ts';
 import { type ApiError, path } from '../api/client.ts';
+import { checkKafkaTopic, checkTrimmed } from '../format/names.ts';
 import { Confirm } from '../ui/confirm.tsx';
 import { Checkbox, Input, Select, useFields } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
@@ -75,6 +76,12 @@ function blameField(error: ApiError): never {
   throw new FieldError(error.field, error.message.replace(/^Invalid rule: "\w+" /, ''));
 }
 
+/** The hub itself explains a misplaced `*` or placeholder. */
+function checkTopicPattern(name: string): void {
+  checkTrimmed(name);
+  checkKafkaTopic(name.replaceAll(/\*|\{\w+\}/g, 'x'));
+}
+
 function RuleForm({ close }: { close(): void }) {
   const [values, bind, setValues] = useFields({
     effect: 'allow',
@@ -85,12 +92,22 @@ function RuleForm({ close }: { close(): void }) {
     from: '',
     operations: [] as string[],
   });
-  const { kind, name, from, operations } = values;
+  const { kind, name, from } = values;
+  // The choices that do not apply to this kind are kept for another one.
+  const offered = ['all', ...OPERATIONS[kind]!];
+  const operations = values.operations.filter((operation) => offered.includes(operation));
+  const allowsPrefix = kind !== 'cluster' && kind !== 'mqtt';
   const [isForced, setForced] = useState(false);
   const [warnings, setWarnings] = useState<string[]>();
   function save() {
     if (operations.length === 0) throw new Error('Select at least one operation.');
-    const rule = { ...values, name: kind === 'cluster' ? '*' : name, from: from || undefined };
+    const rule = {
+      ...values,
+      operations,
+      prefixed: allowsPrefix && values.prefixed,
+      name: kind === 'cluster' ? '*' : name,
+      from: from || undefined,
+    };
     async function run(commit: Commit) {
       const body = { rules: [rule], force: isForced || undefined };
       const added = await commit<AddedRules>('POST', 'access/rules', body).catch(blameField);
@@ -116,12 +133,18 @@ function RuleForm({ close }: { close(): void }) {
     );
   const toggle = (operation: string, isOn: boolean) =>
     bind('operations').onChange(
-      isOn ? [...operations, operation] : operations.filter((other) => other !== operation),
+      isOn ? [...values.operations, operation] : values.operations.filter((other) => other !== operation),
     );
   return (
     <Form submit="Save" onSubmit={save} onCancel={close}>
       <div class="fields">
-        <Input label="User" placeholder="A name, or * for all" required {...bind('user')} />
+        <Input
+          label="User"
+          placeholder="A name, or * for all"
+          required
+          check={checkTrimmed}
+          {...bind('user')}
+        />
         <Select label="Effect" options={{ allow: 'Allow', deny: 'Deny' }} {...bind('effect')} />
       </div>
       <div class="fields">
@@ -129,24 +152,25 @@ function RuleForm({ close }: { close(): void }) {
           label="Resource"
           options={KINDS}
           value={kind}
-          onChange={(value) => setValues({ ...values, kind: value, operations: [], prefixed: false })}
+          onChange={(value) => setValues({ ...values, kind: value })}
         />
         {kind !== 'cluster' && (
           <Input
             label="Name"
             placeholder={kind === 'mqtt' ? 'plant/{user}/#' : 'A name, or * for all'}
             required
+            check={kind === 'topic' ? checkTopicPattern : checkTrimmed}
             {...bind('name')}
           />
         )}
-        {kind !== 'cluster' && kind !== 'mqtt' && <Checkbox label="Prefix" {...bind('prefixed')} />}
+        {allowsPrefix && <Checkbox label="Prefix" {...bind('prefixed')} />}
         {kind === 'mqtt' && name.includes('*') && (
           <Checkbox label="Force a literal *" value={isForced} onChange={setForced} />
         )}
       </div>
       <h3>Operations</h3>
       <div class="row">
-        {['all', ...OPERATIONS[kind]!].map((operation) => (
+        {offered.map((operation) => (
           <Checkbox
             key={operation}
             label={operation}

@@ -2,6 +2,7 @@ import type { UserDeletion, UserItem } from '../../admin/security/users.ts';
 import { send } from '../api/changes.ts';
 import { get, path, session } from '../api/client.ts';
 import { RemoveDevice } from '../devices/remove-device.tsx';
+import { checkTrimmed } from '../format/names.ts';
 import { plural } from '../format/numbers.ts';
 import { Confirm } from '../ui/confirm.tsx';
 import { Input, Select, useFields } from '../ui/controls.tsx';
@@ -156,7 +157,7 @@ function UserForm({ user, close }: { user?: UserItem; close(): void }) {
   }
   return (
     <Form submit="Save" onSubmit={save} onCancel={close}>
-      {!user && <Input label="Name" required {...bind('name')} />}
+      {!user && <Input label="Name" required check={checkTrimmed} {...bind('name')} />}
       <Input
         label="Password"
         type="password"

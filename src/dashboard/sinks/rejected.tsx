@@ -78,8 +78,8 @@ function ReviewForm({ sink, close }: { sink: string; close(): void }) {
         />
       ),
     },
-    { title: 'Record', class: 'wrap', cell: (record) => <RecordLink record={record} /> },
-    { title: 'Reason', class: 'fill wrap', cell: ({ reason }) => reason },
+    { title: 'Record', class: 'fill wrap', cell: (record) => <RecordLink record={record} /> },
+    { title: 'Reason', class: 'wrap', cell: ({ reason }) => reason },
   ];
   return (
     <ConfirmForm

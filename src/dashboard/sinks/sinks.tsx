@@ -3,7 +3,7 @@ import type { SinkItem } from '../../admin/sinks/routes.ts';
 import { path } from '../api/client.ts';
 import { ResetCursors } from '../consumers/reset-offsets.tsx';
 import { formatAge, formatCount, formatTime, plural } from '../format/numbers.ts';
-import { Dismiss, givenUpRecords, lostRecords, RecordLink } from '../queues/undelivered.tsx';
+import { Dismiss, givenUpRecords, listGivenUp, lostRecords, RecordLink } from '../queues/undelivered.tsx';
 import { Confirm } from '../ui/confirm.tsx';
 import { Action } from '../ui/dialog.tsx';
 import { Badge, Card, PageHeader } from '../ui/layout.tsx';
@@ -53,7 +53,7 @@ const COLUMNS: Column<SinkItem>[] = [
     ),
   },
   { title: 'Not delivered', class: 'number optional', cell: (sink) => <Undelivered {...sink} /> },
-  { title: '', cell: (sink) => <Actions {...sink} /> },
+  { title: '', class: 'buttons', cell: (sink) => <Actions {...sink} /> },
 ];
 
 function Actions({ name, state, held = 0 }: SinkItem) {
@@ -97,7 +97,13 @@ function Remedies({
   undismissed: { lost, deadLetters } = { lost: 0, deadLetters: 0 },
 }: SinkItem) {
   const url = path`sinks/${name}`;
-  const text = `Stop reporting ${plural(deadLetters, 'dead letter')}? They stay in their topic.`;
+  /** A count alone could select a later dead letter of another partition. The list would include given-up records. */
+  async function selectDeadLetters() {
+    const records = givenUp === 0 ? await listGivenUp(url) : [];
+    const total = Math.max(deadLetters, records.length);
+    const text = `Stop reporting ${plural(total, 'dead letter')}? They stay in their topic.`;
+    return { text, records, deadLetters: total - records.length };
+  }
   const review = <Review sink={name} />;
   return (
     <>
@@ -112,7 +118,7 @@ function Remedies({
         <div class="wrap">
           <Badge tone="warning">{plural(deadLetters, 'dead letter')}</Badge>
           {givenUp === 0 && review}
-          <Dismiss url={url} label="Dismiss" kind="quiet" select={() => ({ text, deadLetters })} />
+          <Dismiss url={url} label="Dismiss" kind="quiet" select={selectDeadLetters} />
         </div>
       )}
       {lost > 0 && (

@@ -11,6 +11,7 @@ import { formatSetting, limitOf } from './settings.ts';
 
 type Config = Readonly<Record<string, string>>;
 
+const HOUR_MS = 3_600_000;
 const RETENTION_LIMITS = ['retention.ms', 'retention.bytes'];
 const COMPACTION_DELAYS = ['min.compaction.lag.ms', 'delete.retention.ms'];
 
@@ -32,15 +33,18 @@ export async function describeDeletion(
   const { config } = await get<TopicDetail>(path`topics/${topic}`);
   const before: Config = Object.fromEntries(config.map((entry) => [entry.name, entry.value]));
   const after = { ...before, [name]: value };
-  const { records, excessRecords } = await get<RetentionPreview>(
-    withQuery(path`topics/${topic}/retention-preview`, {
-      ms: limitIn(after, 'delete', 'retention.ms'),
-      bytes: limitIn(after, 'delete', 'retention.bytes'),
-      sparesBacklogs:
-        name !== 'retention.ms' &&
-        config.some((entry) => entry.name === 'retention.ms' && entry.source === 'default'),
-    }),
-  );
+  const limitMs = limitIn(after, 'delete', 'retention.ms');
+  const preview = (aheadMs: number) =>
+    get<RetentionPreview>(
+      withQuery(path`topics/${topic}/retention-preview`, {
+        ms: limitMs && Math.max(0, limitMs - aheadMs),
+        bytes: limitIn(after, 'delete', 'retention.bytes'),
+        sparesBacklogs:
+          name !== 'retention.ms' &&
+          config.some((entry) => entry.name === 'retention.ms' && entry.source === 'default'),
+      }),
+    );
+  const { records, excessRecords } = await preview(0);
   const isTightened = (policy: string, limits: string[]) =>
     limits.some(
       (limit) =>
@@ -50,7 +54,7 @@ export async function describeDeletion(
   const expires = excessRecords > 0 || isTightened('delete', RETENTION_LIMITS);
   const compacts = isTightened('compact', COMPACTION_DELAYS);
   if (records === 0 || !(expires || compacts)) return undefined;
-  const isGrowing = await isLive(topic);
+  const [isGrowing, soon] = await Promise.all([isLive(topic), preview(HOUR_MS)]);
   const [age, size] = RETENTION_LIMITS.map((limit) => formatSetting(limit, after[limit] ?? ''));
   return (
     <>
@@ -60,7 +64,13 @@ export async function describeDeletion(
           <b>
             {formatCount(excessRecords)} of {plural(records, 'record')}
           </b>
-          , and others as they reach a limit (age: {age}; size per partition: {size}). A record stays until
+          {soon.excessRecords > excessRecords && (
+            <>
+              {' '}
+              now, and <b>up to {formatCount(soon.excessRecords)} within an hour</b>
+            </>
+          )}
+          . Others follow as they reach a limit (age: {age}; size per partition: {size}). A record stays until
           its whole segment is beyond the limit.
         </p>
       )}

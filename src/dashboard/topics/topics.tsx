@@ -1,4 +1,5 @@
 import { send } from '../api/changes.ts';
+import { checkKafkaTopic } from '../format/names.ts';
 import { link, navigate, useParams } from '../state/route.ts';
 import { Input, Select, useFields } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
@@ -41,7 +42,7 @@ function CreateTopic({ close }: { close(): void }) {
   }
   return (
     <Form submit="Create" onSubmit={create} onCancel={close}>
-      <Input label="Name" required {...bind('topic')} />
+      <Input label="Name" required check={checkKafkaTopic} {...bind('topic')} />
       <div class="fields">
         <Input label="Partitions" type="number" placeholder="Default" {...bind('partitions')} />
         <Select label="Cleanup policy" options={{ '': 'Default', ...POLICIES }} {...bind('policy')} />

@@ -2,6 +2,7 @@ import type { ConfigEntry } from '../../admin/topics/views.ts';
 import type { Commit } from '../api/changes.ts';
 import { ApiError, get, path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
+import { checkKafkaTopic } from '../format/names.ts';
 import { plural } from '../format/numbers.ts';
 import { Confirm, ConfirmForm } from '../ui/confirm.tsx';
 import { Input, useFields } from '../ui/controls.tsx';
@@ -63,7 +64,12 @@ function TurnOn({ topic, config, hasBindings, close }: Props & { close(): void }
             New values must match the subject <b>{subject}</b>
             {versions && `, which has ${plural(versions.length, 'version')}`}. Stored records are not checked.
           </p>
-          <Input label="Keep invalid messages in" placeholder="No topic" {...bind('rejectsTopic')} />
+          <Input
+            label="Keep invalid messages in"
+            placeholder="No topic"
+            check={checkKafkaTopic}
+            {...bind('rejectsTopic')}
+          />
         </>
       )}
     </ConfirmForm>

@@ -104,13 +104,13 @@ export function Input({ label, name, note, check, onChange, ...rest }: InputProp
   );
 }
 
-export function TextArea({ label, name, value, onChange }: Control<string>) {
+export function TextArea({ label, name, value, onChange, rows = 6 }: Control<string> & { rows?: number }) {
   return (
     <Field label={label} name={name}>
       {(field) => (
         <textarea
           {...field}
-          rows={6}
+          rows={rows}
           spellcheck={false}
           value={value}
           onInput={(event) => onChange(event.currentTarget.value)}

@@ -2,6 +2,7 @@ import { useId } from 'preact/hooks';
 import type { Page } from '../../admin/http/paging.ts';
 import type { TopicItem } from '../../admin/topics/views.ts';
 import { useApi, useDebounced } from '../api/hooks.ts';
+import { checkKafkaTopic } from '../format/names.ts';
 import { withQuery } from '../state/route.ts';
 import { Input } from './controls.tsx';
 
@@ -12,7 +13,7 @@ export function TopicInput(props: { value: string; onChange(value: string): void
   const { data } = useApi<Page<TopicItem>>(url, 0);
   return (
     <>
-      <Input label="Topic" list={id} required {...props} />
+      <Input label="Topic" list={id} required check={checkKafkaTopic} {...props} />
       <datalist id={id}>
         {data?.items.map(({ topic }) => (
           <option key={topic} value={topic} />

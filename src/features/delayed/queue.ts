@@ -93,7 +93,7 @@ export class Queue implements DelayQueue {
     };
   }
 
-  async list({ after, limit, matches, onPayload }: DelayedQuery): ReturnType<DelayQueue['list']> {
+  async list({ after, limit, matches, onListed }: DelayedQuery): ReturnType<DelayQueue['list']> {
     const { pending, reader } = this.#serving.term;
     const items: DelayedView[] = [];
     let last: MessageId | undefined = after === undefined ? undefined : parseId(after);
@@ -111,7 +111,7 @@ export class Queue implements DelayQueue {
         if (!matches(view, loaded.message)) continue;
         if (items.length === limit) return { items, next: items.at(-1)!.id };
         items.push(view);
-        onPayload?.(view.id, loaded.message.value);
+        onListed?.(view.id, loaded.message);
       }
       last = entries.at(-1);
       count += entries.length;
@@ -120,9 +120,9 @@ export class Queue implements DelayQueue {
     return { items, next: formatId(last!) };
   }
 
-  async get(id: string): Promise<DelayedView | undefined> {
+  async get(id: string): ReturnType<DelayQueue['get']> {
     const loaded = await load(this.#serving.term, id);
-    return loaded && toView(loaded, this.#hub.clock);
+    return loaded && { view: toView(loaded, this.#hub.clock), message: loaded.message };
   }
 
   async cancel(id: string): Promise<'cancelled' | 'not-found' | 'busy' | AppendRejected> {

@@ -9,7 +9,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
     listQueues getQueue getQueueSettings listQueueGivenUp listMqttDevices getMqttDevice listMqttDeviceMessages
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview listProblems getHistory
     listPartitionReplicas getScrub getBackups getClock listVolumes getTopicVolumes listConsumers getConsumer listMqttTopics listSinks listSinkGivenUp
-    getDelayQueue listDelayedMessages listGroupCommands`,
+    getDelayQueue listDelayedMessages getDelayedMessage listGroupCommands`,
   operator: `countCommandRecipients setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteQueue alterQueueSettings redriveQueue dismissQueueGivenUp redriveSink dismissSinkGivenUp
     dismissQueueRecords redriveQueueRecords redriveSinkRecords dismissSinkRecords dismissMqttBridgeLosses pauseSink resumeSink

@@ -3,12 +3,14 @@ import { delayRecords } from '../../features/delayed/fixture.ts';
 import { type Area, invalidPaging, rejected } from './area.ts';
 
 const PATH = '/api/v1/delayed';
+const reading = { path: '' };
 const cancellation = { path: '' };
 
 export const delayedArea: Area = {
   async prepare({ hub }) {
     await hub.topics.ensure('later');
-    const [id] = await delayRecords(hub, 'later', Date.now() + 86_400_000, ['a', 'b']);
+    const [id, kept] = await delayRecords(hub, 'later', Date.now() + 86_400_000, ['a', 'b']);
+    reading.path = `${PATH}/messages/${kept}`;
     cancellation.path = `${PATH}/messages/${id}`;
   },
   routes: {
@@ -19,6 +21,10 @@ export const delayedArea: Area = {
         ...invalidPaging(`${PATH}/messages`),
         rejected(`${PATH}/messages?cursor=YQ`, 400, 'invalid_request', 'cursor'),
       ],
+    },
+    [`GET ${PATH}/messages/{id}`]: {
+      valid: [reading],
+      invalid: [rejected(`${PATH}/messages/${'0'.repeat(32)}`, 404, 'not_found', 'id')],
     },
     [`DELETE ${PATH}/messages/{id}`]: {
       valid: [cancellation],
