@@ -83,8 +83,7 @@ export class PacketSlicer implements Slicer {
   constructor(stream: Writable, sliceBytes: number, recordBytes = 0, isEncrypted = recordBytes > 0) {
     this.#stream = stream;
     this.#isEncrypted = isEncrypted;
-    // A size from the configuration is a boxed number, which would give each slicer two boxes of its own.
-    this.#recordBytes = Math.trunc(recordBytes);
+    this.#recordBytes = recordBytes;
     this.#sliceBytes = this.#inWholeRecords(sliceBytes);
   }
 
@@ -124,7 +123,8 @@ export class PacketSlicer implements Slicer {
   #uncutBytes(buffers: readonly Buffer[], offset: number, bytesMax: number): number {
     const recordBytes = this.#recordBytes || this.#sliceBytes;
     let index = 0;
-    let bufferStart = -offset;
+    // Negating 0 gives −0, after which V8 would box the positions in every slicer.
+    let bufferStart = 0 - offset;
     let start = this.#restBytes;
     let lastStart = 0;
     while (start < bytesMax) {
