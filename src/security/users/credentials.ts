@@ -19,6 +19,8 @@ const SALT_KEY_ENTRY = 'security/salt-key';
 
 export interface Credential<Hash extends PasswordHash = PasswordHash> {
   readonly kind: Hash['kind'];
+  readonly iterations: Hash['iterations'];
+  /** May decode the hash. */
   readonly parameters: Pick<Hash, 'kind' | 'salt' | 'iterations'>;
   /** The hash or password from which this credential was made, used to detect changes. */
   readonly source: string;
@@ -34,12 +36,14 @@ export function isScram(credential: Credential): credential is Credential<ScramH
 /** Keeps only the stored text, and decodes it for each login, because a fleet has one for every device. */
 class StoredCredential<Hash extends PasswordHash> implements Credential<Hash> {
   readonly kind: Hash['kind'];
+  readonly iterations: Hash['iterations'];
   readonly source: string;
   readonly isGenerated: boolean;
 
-  /** @param text a valid hash of that kind */
-  constructor(kind: Hash['kind'], text: string, isGenerated: boolean) {
-    this.kind = kind;
+  /** @param text the stored form of `hash` */
+  constructor(hash: Hash, text: string, isGenerated: boolean) {
+    this.kind = hash.kind;
+    this.iterations = hash.iterations;
     this.source = text;
     this.isGenerated = isGenerated;
   }
@@ -65,7 +69,7 @@ export class CredentialFactory {
   fromHashes(text: string, isGenerated = false): Credential[] {
     const texts = splitHashes(text);
     return (parseHashes(text) ?? []).map(
-      ({ kind }, index) => new StoredCredential(kind, texts[index]!, isGenerated),
+      (hash, index) => new StoredCredential(hash, texts[index]!, isGenerated),
     );
   }
 
@@ -76,6 +80,7 @@ export class CredentialFactory {
       let derived: Promise<ScramHash> | undefined;
       return {
         kind,
+        iterations: parameters.iterations,
         parameters,
         // No hash has this prefix.
         source: `password ${password}`,
@@ -91,7 +96,7 @@ export class CredentialFactory {
   decoy(user: string, kind: ScramMechanism): Credential<ScramHash> {
     const key = randomBytes(SCRAM_DIGESTS[kind].bytes);
     const hash = { ...this.#parameters(user, kind), storedKey: key, serverKey: key };
-    return new StoredCredential<ScramHash>(kind, formatScramHashes([hash]), false);
+    return new StoredCredential(hash, formatScramHashes([hash]), false);
   }
 
   #parameters(user: string, kind: ScramMechanism): ScramParameters {

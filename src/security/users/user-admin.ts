@@ -272,7 +272,7 @@ function withChange(
 function userView({ name, role, source, credentials, tokens }: User): UserView {
   const scram = credentials
     .filter(isScram)
-    .map(({ parameters }) => ({ mechanism: parameters.kind, iterations: parameters.iterations }))
+    .map(({ kind, iterations }) => ({ mechanism: kind, iterations }))
     .sort((left, right) => (left.mechanism < right.mechanism ? -1 : 1));
   return { name, role, source, hasPassword: credentials.length > 0, scram, tokens: tokens.map(tokenView) };
 }

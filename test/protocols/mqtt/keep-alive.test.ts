@@ -1,5 +1,7 @@
-// Keep Alive while a packet is incomplete.
+// Keep Alive while a packet is incomplete, and the timer that all connections share.
 import { expect, it } from 'vitest';
+import { KeepAlive, KeepAliveChecks } from '../../../protocols/mqtt/keep-alive.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 import { untilTrue } from '../../helpers/wait.ts';
 import { serve } from './front-end-fixture.ts';
 
@@ -19,4 +21,32 @@ it.each([
   }
   if (expected.cmd === 'puback') device.socket.write(Buffer.alloc(3072 - 2 * bytesPerStep));
   expect(await device.expect(expected.cmd)).toMatchObject(expected);
+});
+
+it('times each client out at its own deadline, with one timer for all', async () => {
+  const clock = new TestClock();
+  const checks = new KeepAliveChecks(clock);
+  const startMs = clock.monotonic();
+  const timeouts: Record<string, number> = {};
+  const watch = (name: string, timeoutMs: number, isReading = () => true) =>
+    new KeepAlive(checks, timeoutMs, {
+      isReading,
+      pollInput: async () => {},
+      onKeepAliveTimeout: () => {
+        timeouts[name] = clock.monotonic() - startMs;
+      },
+    });
+  watch('slow', 9000);
+  const active = watch('active', 3000);
+  watch('quick', 1500);
+  watch('closed', 1000).close();
+  watch('paused', 2000, () => clock.monotonic() - startMs > 2000);
+  expect(clock.timerCount).toBe(1);
+  for (let elapsedMs = 500; elapsedMs <= 10_000; elapsedMs += 500) {
+    clock.advance(500);
+    await Promise.resolve();
+    if (elapsedMs === 2500) active.recordActivity();
+  }
+  expect(timeouts).toEqual({ quick: 1500, paused: 4000, active: 5500, slow: 9000 });
+  expect(clock.timerCount).toBe(0);
 });
