@@ -430,15 +430,17 @@ export class Connection
     const nowMs = this.context.hub.clock.now();
     this.pauseMs = Math.min(nowMs - this.receivedAtMs, PAUSE_MS_MAX);
     this.receivedAtMs = nowMs;
-    this.context.counters.bytesReceived += chunk.length;
+    // Reading can free the chunk, after which its length is 0.
+    const chunkBytes = chunk.length;
+    this.context.counters.bytesReceived += chunkBytes;
     this.#input.receive(chunk, whole);
-    this.#finalInput?.noteReceived(chunk.length);
+    this.#finalInput?.noteReceived(chunkBytes);
     const packetCount = this.#read();
-    if (chunk.length <= SMALL_INPUT_BYTES && packetCount <= SMALL_INPUT_PACKETS)
+    if (chunkBytes <= SMALL_INPUT_BYTES && packetCount <= SMALL_INPUT_PACKETS)
       thread.scheduler.noteSmallRequest(this.pauseMs);
     if (packetCount > 0) return;
-    this.#keepAlive?.recordPartialPacket(chunk.length);
-    if (this.#input.length > FREE_INPUT_BYTES) this.#noteIncompletePacket(chunk.length);
+    this.#keepAlive?.recordPartialPacket(chunkBytes);
+    if (this.#input.length > FREE_INPUT_BYTES) this.#noteIncompletePacket(chunkBytes);
   }
 
   #noteIncompletePacket(chunkBytes: number): void {
