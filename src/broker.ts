@@ -103,7 +103,11 @@ const services = ({
     create: async ({ hub, config }) => {
       const { createSinkService } = await import('./features/sinks/service.ts');
       const { recordJson } = await import('./admin/records/json.ts');
-      const service = createSinkService(hub, config.sinks ?? [], { recordJson });
+      const service = createSinkService(hub, config.sinks ?? [], {
+        recordJson,
+        openStore: async (target, timeoutMs) =>
+          (await import('./backup/sink-stores.ts')).openSinkStore(config, target, timeoutMs),
+      });
       return {
         service,
         admins: { sinks: service.sinks },

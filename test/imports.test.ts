@@ -122,7 +122,7 @@ const TOPIC_ATTRIBUTE_USERS = [
   'protocols/mqtt/wire/records/record-mapping.ts',
   'src/admin/records/json.ts',
   'src/dashboard/publish/kafka-editor.tsx',
-  'src/features/sinks/writers/postgres-rows.ts',
+  'src/features/sinks/writers/record-parts.ts',
 ];
 /** The hub's mapping in each mode, and those compiled from a pending configuration. */
 const MAPPING_OWNERS = [

@@ -24,7 +24,7 @@ export interface SinkOptions {
   readonly target: SinkTarget;
 }
 
-export type SinkTarget = HttpTarget | PostgresTarget | KafkaTarget;
+export type SinkTarget = HttpTarget | PostgresTarget | KafkaTarget | ParquetTarget;
 
 interface TargetConnection {
   /** Without user and password. Never display it: its path or query can hold a token. */
@@ -81,6 +81,24 @@ export interface PostgresColumn {
   readonly from: ColumnSource;
 }
 
+/** Its `url` names a directory or an S3 prefix. */
+export interface ParquetTarget extends TargetConnection, Pick<PostgresTarget, 'rowsFrom' | 'timeZone'> {
+  readonly kind: 'parquet';
+  /** If empty, the files have the default columns. */
+  readonly columns: readonly ParquetColumn[];
+  readonly endpoint: string | undefined;
+  readonly addressing: string | undefined;
+  readonly oldVersions: 'keep' | 'delete' | undefined;
+  readonly region: string | undefined;
+  readonly accessKeyId: string | undefined;
+  readonly secretAccessKey: string | undefined;
+  readonly sessionToken: string | undefined;
+}
+
+export interface ParquetColumn extends PostgresColumn {
+  readonly type: 'string' | 'boolean' | 'int64' | 'double' | 'timestamp';
+}
+
 export type ColumnSource =
   | { readonly part: 'topic' | 'partition' | 'offset' | 'time' | 'mqtt_topic' | 'headers' }
   /** `path` leads to a JSON field. It is empty for the whole key or value. */
@@ -120,6 +138,7 @@ export interface SinkView {
   readonly error: string | null;
   readonly partitions: number;
   readonly lag: number | null;
+  readonly waiting: number;
   readonly written: number;
   readonly deadLettered: number;
   readonly skipped: number;
@@ -216,6 +235,13 @@ export interface SinkAdmin {
   dismiss(name: string, partitions: readonly Partition[], only?: SinkDismissal): Promise<number | string>;
   /** Durably pauses or resumes the sink. After a pause, no write is in progress. Returns the reason if it failed. */
   setPaused(name: string, isPaused: boolean): Promise<string | undefined>;
+  /**
+   * Writes the records that wait now. Returns whether they were stored within a few seconds, or the reason why they cannot be.
+   * @param continues waits for the flush in progress instead of starting another
+   */
+  flush(name: string, continues: boolean): Promise<boolean | string>;
+  /** Returns why the cursors must not be moved there, if that would repeat rows in files. */
+  checkReset(name: string, positions: readonly SinkPosition[]): Promise<string | undefined>;
   /** Undefined unless this node runs the sink. */
   positions(name: string): readonly SinkPosition[] | undefined;
   /**

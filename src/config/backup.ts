@@ -9,18 +9,34 @@ import { decodeText } from './text-files.ts';
 import { DAY_MS, duration, NO_JIT, size } from './value-kinds.ts';
 
 const KEY_FILE_BYTES_MAX = 4096;
-const S3_KEYS = [
-  'endpoint',
-  'addressing',
-  'old_versions',
-  'region',
-  'access_key_id',
-  'secret_access_key',
-  'session_token',
-  'ca',
-] as const;
 
 const secret = (description: string) => z.string().min(1).optional().meta({ secret: true, description });
+
+/** Shared with `[[sink]]`. */
+export const s3Keys = {
+  endpoint: z
+    .string()
+    .refine(
+      (text) => isPlainUrl(text, /^https?:\/\/[^/]/i),
+      'must be an http or https URL without credentials',
+    )
+    .optional()
+    .meta({ secret: true, description: 'S3: the URL of a server other than AWS.' }),
+  addressing: z.enum(['path', 'virtual-host']).optional().meta({
+    description:
+      "S3: whether the bucket's name goes into the path or the host name of `endpoint`. Unset: the path.",
+  }),
+  old_versions: z.enum(['keep', 'delete']).optional().meta({
+    description:
+      'S3: whether pruning leaves objects in a versioned bucket as old versions. Unset: it does, with a warning.',
+  }),
+  region: z.string().min(1).optional().meta({ description: "S3: the bucket's region." }),
+  access_key_id: secret('S3: the ID of the access key.'),
+  secret_access_key: secret('S3: the secret of the access key.'),
+  session_token: secret('S3: the token of temporary credentials.'),
+};
+
+type S3Settings = z.output<z.ZodObject<typeof s3Keys>>;
 
 export const backupSchema = z
   .strictObject({
@@ -49,26 +65,7 @@ export const backupSchema = z
       description:
         'File with a 256-bit key in hex or Base64, which [encrypts](../operations/backup.md#encryption) every object.',
     }),
-    endpoint: z
-      .string()
-      .refine(
-        (text) => isPlainUrl(text, /^https?:\/\/[^/]/i),
-        'must be an http or https URL without credentials',
-      )
-      .optional()
-      .meta({ secret: true, description: 'S3: the URL of a server other than AWS.' }),
-    addressing: z.enum(['path', 'virtual-host']).optional().meta({
-      description:
-        "S3: whether the bucket's name goes into the path or the host name of `endpoint`. Unset: the path.",
-    }),
-    old_versions: z.enum(['keep', 'delete']).optional().meta({
-      description:
-        'S3: whether pruning leaves objects in a versioned bucket as old versions. Unset: it does, with a warning.',
-    }),
-    region: z.string().min(1).optional().meta({ description: "S3: the bucket's region." }),
-    access_key_id: secret('S3: the ID of the access key.'),
-    secret_access_key: secret('S3: the secret of the access key.'),
-    session_token: secret('S3: the token of temporary credentials.'),
+    ...s3Keys,
     ca: pemFile(
       "S3: PEM file with the authorities that sign the server's certificate. Unset: the public authorities.",
     ),
@@ -101,30 +98,49 @@ function isPlainUrl(text: string, start: RegExp): boolean {
   return username + password + search + hash === '';
 }
 
-function isTargetUrl(text: string): boolean {
+export function isTargetUrl(text: string): boolean {
   return isPlainUrl(text, /^(?:file:\/\/\/|s3:\/\/[^/:]+(?:\/|$))/i);
 }
 
 export function* backupRules(values: unknown): Generator<RuleViolation> {
   const section = backupSchema.safeParse(values, NO_JIT).data;
   if (section?.url === undefined) return;
-  const violation = (key: string, message: string, hint: string) => ({
-    path: ['backup', key],
-    message,
-    hint,
-  });
-  if (section.keep < section.interval) yield violation('keep', 'is shorter than backup.interval', 'raise it');
-  if (!/^s3:/i.test(section.url)) {
-    for (const key of S3_KEYS)
+  if (section.keep < section.interval)
+    yield { path: ['backup', 'keep'], message: 'is shorter than backup.interval', hint: 'raise it' };
+  for (const found of s3Rules(section.url, section, 'backup.endpoint'))
+    yield { ...found, path: ['backup', ...found.path] };
+}
+
+/** The violations' paths are relative to the table. */
+export function* s3Rules(
+  url: string,
+  section: S3Settings & { ca?: unknown },
+  endpointKey: string,
+): Generator<RuleViolation> {
+  const violation = (key: string, message: string, hint: string) => ({ path: [key], message, hint });
+  if (!/^s3:/i.test(url)) {
+    for (const key of [...Object.keys(s3Keys), 'ca'] as (keyof typeof section)[])
       if (section[key] !== undefined) yield violation(key, 'applies only to an s3:// URL', 'remove it');
     return;
   }
   if (section.region === undefined && section.endpoint === undefined)
-    yield violation('region', 'is missing', 'set it for AWS, or backup.endpoint for another server');
+    yield violation('region', 'is missing', `set it for AWS, or ${endpointKey} for another server`);
   if (section.addressing !== undefined && section.endpoint === undefined)
-    yield violation('addressing', 'applies only to backup.endpoint', 'remove it');
+    yield violation('addressing', `applies only to ${endpointKey}`, 'remove it');
   for (const key of ['access_key_id', 'secret_access_key'] as const)
     if (section[key] === undefined) yield violation(key, 'is missing', 'an s3:// URL needs explicit keys');
+}
+
+export function resolveS3(section: S3Settings) {
+  return {
+    endpoint: section.endpoint,
+    addressing: section.addressing,
+    oldVersions: section.old_versions,
+    region: section.region,
+    accessKeyId: section.access_key_id,
+    secretAccessKey: section.secret_access_key,
+    sessionToken: section.session_token,
+  };
 }
 
 export function resolveBackup(
@@ -139,14 +155,8 @@ export function resolveBackup(
     keepMs: section.keep,
     keyFile: absolute(section.key_file),
     caFile: absolute(section.ca),
-    endpoint: section.endpoint,
-    addressing: section.addressing,
-    oldVersions: section.old_versions,
     checkBytesPerDay: section.check_per_day,
-    region: section.region,
-    accessKeyId: section.access_key_id,
-    secretAccessKey: section.secret_access_key,
-    sessionToken: section.session_token,
+    ...resolveS3(section),
   };
 }
 

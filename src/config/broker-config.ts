@@ -129,3 +129,8 @@ export interface MqttConfig extends Readonly<ReturnType<typeof resolveMqtt>> {
   readonly mappings: readonly MappingConfig[];
   readonly bridges?: readonly BridgeOptions[];
 }
+
+/** The directories in which the hub keeps its own data. */
+export function localDirectoriesOf({ dataDirectory, logDirs = [], cluster }: BrokerConfig): string[] {
+  return [dataDirectory, ...logDirs.map(({ path }) => path), ...[cluster?.sharedDirectory ?? []].flat()];
+}

@@ -1,5 +1,6 @@
 // Parses a sink's URL, whose scheme selects the writer.
 import type { SinkTarget } from '../../protocols/port/index.ts';
+import { isTargetUrl } from './backup.ts';
 
 export interface SinkUrl {
   readonly kind: SinkTarget['kind'];
@@ -26,6 +27,11 @@ const KAFKA_PORT = 9092;
 
 /** Returns undefined if the URL is invalid. The standard parser cannot be used alone, because it accepts only one host. */
 export function parseSinkUrl(url: string): SinkUrl | undefined {
+  if (isTargetUrl(url)) {
+    const location = new URL(url).href.replace(/(?<!\/)\/$/, '');
+    const connection = { isTls: false, hosts: [], user: undefined, password: undefined };
+    return { kind: 'parquet', ...connection, withoutCredentials: location, display: location };
+  }
   const match = /^([a-z]+):\/\/(?:([^/?#\s]*)@)?([^/?#@\s\\]*)(\/[^?#\s]*)?(\?[^#\s]*)?$/.exec(url);
   const [, scheme = '', credentials = '', authority = '', path = '', query = ''] = match ?? [];
   const kind = KINDS.get(scheme);

@@ -5,13 +5,15 @@ import { isTopicFilter } from '../../protocols/mapping/topic-filter.ts';
 import type { SinkOptions, SinkTarget } from '../../protocols/port/index.ts';
 import { isTimeZoneName } from '../../storage/base/time-zone.ts';
 import { FieldExpression, InvalidCondition } from '../features/schemas/decoding/field-expression.ts';
+import { resolveS3, s3Keys, s3Rules } from './backup.ts';
 import { clientTlsKeys, clientTlsRules, resolveClientTls } from './client-tls.ts';
 import { illegalTopicName, isReservedTopicName } from './definitions/topic-names.ts';
 import { parseHeader } from './http-header.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
+import { naturalType, parquetColumnRules, sharedLocationRules } from './sink-parquet.ts';
 import { type PostgresUrl, parseColumnSource, parsePostgresUrl, valuePathOf } from './sink-postgres.ts';
 import { parseSinkUrl, type SinkUrl } from './sink-url.ts';
-import { duration, MIB, size } from './value-kinds.ts';
+import { DAY_MS, duration, MIB, size } from './value-kinds.ts';
 
 const text = z
   .string()
@@ -44,31 +46,40 @@ const httpKeys = {
   }),
 };
 
-const postgresKeys = {
-  table: text.optional().meta({ description: 'PostgreSQL: table to write to, as "name" or "schema.name".' }),
+const rowKeys = {
   columns: z
     .array(
       z.strictObject({
-        name: text.meta({ description: 'PostgreSQL: a column of an existing table.' }),
+        name: text.meta({
+          description: 'PostgreSQL and Parquet: a column of an existing table, or of the files.',
+        }),
         from: text.meta({
           description:
-            'PostgreSQL: the [part of the record](../guides/sinks.md#typed-columns) that fills the column, such as "value.temp" or "level.2".',
+            'PostgreSQL and Parquet: the [part of the record](../guides/sinks.md#typed-columns) that fills the column, such as "value.temp" or "level.2".',
+        }),
+        type: z.enum(['string', 'boolean', 'int64', 'double', 'timestamp']).optional().meta({
+          description: "Parquet: the column's type. A JSON field needs one.",
         }),
       }),
     )
     .max(1600)
     .optional(),
+  rows_from: text.optional().meta({
+    description:
+      'PostgreSQL and Parquet: an array in the value, such as "value" or "value.readings". [Each element](../guides/sinks.md#arrays) becomes a row.',
+  }),
+  time_zone: text.optional().meta({
+    description:
+      'PostgreSQL and Parquet: zone of the times that name none, such as "Europe/Berlin". Unset: UTC.',
+  }),
+};
+
+const postgresKeys = {
+  table: text.optional().meta({ description: 'PostgreSQL: table to write to, as "name" or "schema.name".' }),
   upsert: z.array(text).min(1).max(32).optional().meta({
     form: 'list of columns',
     description:
       'PostgreSQL: columns of a unique index. A record [inserts or updates](../guides/sinks.md#upserts) the row with its values, and a tombstone or an empty retained message deletes it.',
-  }),
-  rows_from: text.optional().meta({
-    description:
-      'PostgreSQL: an array in the value, such as "value" or "value.readings". [Each element](../guides/sinks.md#arrays) becomes a row.',
-  }),
-  time_zone: text.optional().meta({
-    description: 'PostgreSQL: zone of the times that name none, such as "Europe/Berlin". Unset: UTC.',
   }),
 };
 
@@ -91,7 +102,15 @@ const kafkaKeys = {
   }),
 };
 
-const WRITER_KEYS = { http: httpKeys, postgres: postgresKeys, kafka: kafkaKeys };
+const WRITER_KEYS: readonly (readonly [keys: object, kinds: readonly SinkTarget['kind'][]])[] = [
+  [httpKeys, ['http']],
+  [rowKeys, ['postgres', 'parquet']],
+  [postgresKeys, ['postgres']],
+  [kafkaKeys, ['kafka']],
+  [s3Keys, ['parquet']],
+];
+
+const LINGER_MS = { records: 20, recordsMax: 60_000, files: 15 * 60_000 };
 
 export const sinkSchema = z.strictObject({
   name: z
@@ -121,7 +140,7 @@ export const sinkSchema = z.strictObject({
   url: z.string().max(4096).meta({
     secret: true,
     description:
-      'Target: "postgres://user@host/database", "kafka://host:9092,host2:9092", "kafkas://…" for TLS, "https://…" or "http://…".',
+      'Target: "postgres://user@host/database", "kafka://host:9092,host2:9092", "kafkas://…" for TLS, "https://…", "http://…", or for [Parquet files](../guides/parquet.md) "file:///directory" or "s3://bucket/prefix".',
   }),
   user: text.optional().meta({ description: 'User name on the target. Unset: the user in `url`.' }),
   password: z.string().max(16_384).optional().meta({
@@ -141,7 +160,7 @@ export const sinkSchema = z.strictObject({
   }),
   decode: z.boolean().prefault(false).meta({
     description:
-      'PostgreSQL and HTTP: sends Avro, Protobuf, framed JSON and Sparkplug B values [as JSON](../guides/sinks.md#decoding).',
+      'All but Kafka: sends Avro, Protobuf, framed JSON and Sparkplug B values [as JSON](../guides/sinks.md#decoding).',
   }),
   batch_records: z
     .int()
@@ -152,15 +171,13 @@ export const sinkSchema = z.strictObject({
   batch_size: size(1024, 16 * MIB)
     .prefault('1MiB')
     .meta({ description: 'Maximum size of the records in a write. A larger record is sent alone.' }),
-  linger: duration(0, 60_000)
-    .prefault('20ms')
-    .meta({ description: 'How long a partition that has caught up collects new records before it writes.' }),
-  concurrency: z
-    .int()
-    .min(1)
-    .max(64)
-    .prefault(4)
-    .meta({ description: 'Maximum concurrent writes, each for a different partition.' }),
+  linger: duration(0, DAY_MS).optional().meta({
+    description:
+      'How long a partition that has caught up collects new records before it writes. Unset: 15 minutes for Parquet files, and otherwise 20 ms.',
+  }),
+  concurrency: z.int().min(1).max(64).prefault(4).meta({
+    description: 'Maximum concurrent writes, each for a different partition. A Parquet sink makes one.',
+  }),
   timeout: duration(100, 3_600_000)
     .prefault('30s')
     .meta({ description: 'A write that takes longer is aborted and retried.' }),
@@ -169,13 +186,17 @@ export const sinkSchema = z.strictObject({
     .meta({ description: 'The delay between attempts doubles from 250 ms up to this value.' }),
   ...httpKeys,
   ...postgresKeys,
+  ...rowKeys,
   ...kafkaKeys,
+  ...s3Keys,
 });
 
 type ValidatedSink = z.output<typeof sinkSchema>;
 
 /** Requires that {@link sinkRules} found no violation. */
 export function resolveSink(sink: ValidatedSink, workingDirectory: string): SinkOptions {
+  const url = parseSinkUrl(sink.url)!;
+  const writesFiles = url.kind === 'parquet';
   return {
     name: sink.name,
     topics: [...new Set(sink.topics)],
@@ -186,11 +207,12 @@ export function resolveSink(sink: ValidatedSink, workingDirectory: string): Sink
     decodes: sink.decode,
     batchRecordsMax: sink.batch_records,
     batchBytesMax: sink.batch_size,
-    lingerMs: sink.linger,
-    concurrency: sink.concurrency,
+    lingerMs: sink.linger ?? (writesFiles ? LINGER_MS.files : LINGER_MS.records),
+    // The files of one partition are in memory at a time.
+    concurrency: writesFiles ? 1 : sink.concurrency,
     timeoutMs: sink.timeout,
     retryDelayMaxMs: sink.retry_delay_max,
-    target: resolveTarget(sink, parseSinkUrl(sink.url)!, workingDirectory),
+    target: resolveTarget(sink, url, workingDirectory),
   };
 }
 
@@ -211,7 +233,18 @@ function resolveTarget(sink: ValidatedSink, url: SinkUrl, workingDirectory: stri
           }
         : undefined,
   };
+  const rows = {
+    rowsFrom: sink.rows_from === undefined ? undefined : valuePathOf(sink.rows_from),
+    timeZone: sink.time_zone ?? 'UTC',
+  };
   switch (url.kind) {
+    case 'parquet': {
+      const columns = (sink.columns ?? []).map(({ name, from: source, type }) => {
+        const from = parseColumnSource(source)!;
+        return { name, from, type: type ?? naturalType(from)! };
+      });
+      return { kind: 'parquet', ...connection, ...resolveS3(sink), columns, ...rows };
+    }
     case 'http':
       return {
         kind: 'http',
@@ -234,8 +267,7 @@ function resolveTarget(sink: ValidatedSink, url: SinkUrl, workingDirectory: stri
         table: sink.table!,
         columns,
         upsert: [...new Set(sink.upsert)],
-        rowsFrom: sink.rows_from === undefined ? undefined : valuePathOf(sink.rows_from),
-        timeZone: sink.time_zone ?? 'UTC',
+        ...rows,
       };
     }
     case 'kafka':
@@ -261,6 +293,7 @@ export function* sinkRules(sinks: readonly Indexed<ValidatedSink>[]): Generator<
     for (const found of [...sourceRules(value), ...whereRules(value), ...targetRules(value)])
       yield { ...found, path: ['sink', index, ...found.path] };
   }
+  yield* sharedLocationRules(sinks);
 }
 
 function violation(key: string, message: string, hint: string): RuleViolation {
@@ -312,7 +345,7 @@ function topicProblem(name: string): string | undefined {
 const DEFAULT_KEY_COLUMNS = ['topic', 'partition', 'offset', 'time', 'key', 'key_bytes', 'mqtt_topic'];
 
 function* postgresRules(sink: ValidatedSink): Generator<RuleViolation> {
-  const { table, columns = [], upsert = [], rows_from, time_zone } = sink;
+  const { table, columns = [], upsert = [] } = sink;
   const filled = columns.length === 0 ? DEFAULT_KEY_COLUMNS : columns.map(({ name }) => name);
   for (const name of upsert.filter((name) => !filled.includes(name)))
     yield violation(
@@ -320,6 +353,32 @@ function* postgresRules(sink: ValidatedSink): Generator<RuleViolation> {
       `names "${name}", which the sink does not fill`,
       columns.length === 0 ? `without columns, choose from ${filled.join(', ')}` : 'list it in columns',
     );
+  if (table === undefined) yield violation('table', 'is missing', 'name the table to write to');
+  else if (!/^[^.]+(?:\.[^.]+)?$/.test(table))
+    yield violation('table', `"${table}" is not a table name`, 'write "name" or "schema.name"');
+  if (columns.some(({ type }) => type !== undefined))
+    yield violation(
+      'columns',
+      'has a type, which applies only to parquet sinks',
+      "remove it; the table's types apply",
+    );
+}
+
+function* parquetRules(sink: ValidatedSink): Generator<RuleViolation> {
+  yield* parquetColumnRules(sink.columns ?? []);
+  yield* s3Rules(sink.url, sink, 'endpoint');
+  const { cert, key, server_name, ca } = sink.tls ?? {};
+  if ((cert ?? key ?? server_name) !== undefined || (ca !== undefined && /^file:/i.test(sink.url)))
+    yield violation('tls', 'can only name the ca of an S3 server', 'remove the rest');
+  if (sink.user !== undefined)
+    yield violation(
+      'user',
+      'does not apply to parquet sinks',
+      'S3 takes access_key_id and secret_access_key',
+    );
+}
+
+function* rowRules({ columns = [], rows_from, time_zone }: ValidatedSink): Generator<RuleViolation> {
   if (rows_from !== undefined && valuePathOf(rows_from) === undefined)
     yield violation(
       'rows_from',
@@ -328,9 +387,6 @@ function* postgresRules(sink: ValidatedSink): Generator<RuleViolation> {
     );
   if (time_zone !== undefined && !isTimeZoneName(time_zone))
     yield violation('time_zone', `"${time_zone}" is not a time zone`, 'write a name such as "Europe/Berlin"');
-  if (table === undefined) yield violation('table', 'is missing', 'name the table to write to');
-  else if (!/^[^.]+(?:\.[^.]+)?$/.test(table))
-    yield violation('table', `"${table}" is not a table name`, 'write "name" or "schema.name"');
   for (const [index, { name, from }] of columns.entries()) {
     if (columns.findIndex((other) => other.name === name) < index)
       yield violation('columns', `lists "${name}" twice`, 'remove one');
@@ -353,16 +409,18 @@ function* targetRules(sink: ValidatedSink): Generator<RuleViolation> {
   if (url === undefined) {
     yield violation(
       'url',
-      'must be a postgres, kafka, kafkas, http or https URL',
-      'such as "postgres://hub@db/iot", "kafka://host:9092,host2:9092" or "https://example.com/hook"',
+      'must be a postgres, kafka, kafkas, http, https, file or s3 URL',
+      'such as "postgres://hub@db/iot", "kafka://host:9092,host2:9092", "https://example.com/hook" or "file:///mnt/lake"',
     );
     return;
   }
-  for (const [kind, keys] of Object.entries(WRITER_KEYS)) {
-    for (const key of kind === url.kind ? [] : Object.keys(keys)) {
-      if (key in sink) yield violation(key, `applies only to ${kind} sinks`, 'remove it');
+  for (const [keys, kinds] of WRITER_KEYS) {
+    for (const key of kinds.includes(url.kind) ? [] : Object.keys(keys)) {
+      if (key in sink) yield violation(key, `applies only to ${kinds.join(' and ')} sinks`, 'remove it');
     }
   }
+  if (url.kind !== 'parquet' && (sink.linger ?? 0) > LINGER_MS.recordsMax)
+    yield violation('linger', 'must be at most 1m', 'only a parquet sink can wait longer');
   const parsed = url.kind === 'postgres' ? parsePostgresUrl(url.withoutCredentials) : undefined;
   if (typeof parsed === 'string')
     yield violation(
@@ -372,8 +430,10 @@ function* targetRules(sink: ValidatedSink): Generator<RuleViolation> {
     );
   const postgres = typeof parsed === 'string' ? undefined : parsed;
   if (url.kind === 'postgres') yield* postgresRules(sink);
+  if (url.kind === 'parquet') yield* parquetRules(sink);
+  if (url.kind === 'postgres' || url.kind === 'parquet') yield* rowRules(sink);
   if (url.kind === 'kafka' && sink.decode)
-    yield violation('decode', 'applies only to postgres and http sinks', 'remove it');
+    yield violation('decode', 'does not apply to kafka sinks', 'remove it');
   if (url.kind === 'http' && !url.isTls && sink.tls !== undefined)
     yield violation('tls', 'has no effect on an unencrypted URL', 'use https://');
   if (

@@ -1,6 +1,7 @@
 // Archives and continuous backup as a service.
 import { ContinuousBackup, LAST_POINT_MS } from '../backup/continuous.ts';
 import { outputNames } from '../backup/outputs.ts';
+import { localDirectoriesOf } from '../config/broker-config.ts';
 import type { CreatedService, ServiceContext } from './service-definition.ts';
 
 /** Time to abandon an upload that has missed its deadline. */
@@ -22,11 +23,7 @@ export function createBackupService({ hub, node, config: initial }: ServiceConte
     log,
     memory: hub.memory,
     outputNames: () => backups.outputs,
-    localDirectories: () => [
-      config.dataDirectory,
-      ...(config.logDirs ?? []).map(({ path }) => path),
-      ...[config.cluster?.sharedDirectory ?? []].flat(),
-    ],
+    localDirectories: () => localDirectoriesOf(config),
   });
   hub.topics.beforeDeletion = (topic) => continuous.keepPointBefore(`topic "${topic}" was deleted`);
   return {

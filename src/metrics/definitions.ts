@@ -184,7 +184,14 @@ export const METRICS = {
 
   sink_up: gauge('1 if this node runs the sink and its last attempts succeeded', 'sink'),
   sink_paused: gauge('1 if this node owns the sink and it is paused', 'sink'),
-  sink_lag: gauge('Offsets that the sink has yet to read; 0 on nodes that do not run it', 'sink'),
+  sink_lag: gauge(
+    'Offsets that the sink has yet to read, unless they wait for a file; 0 on nodes that do not run it',
+    'sink',
+  ),
+  sink_waiting_records: gauge(
+    "Offsets that wait for a Parquet sink's next file, which is not due yet",
+    'sink',
+  ),
   sink_records_total: counter(
     'Records that were written, dead-lettered, skipped, lost, filtered out or omitted as a loop',
     'sink',

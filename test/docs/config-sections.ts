@@ -19,7 +19,7 @@ export const CONFIG_SECTIONS: Readonly<Record<string, string>> = {
     'One table for each [binding](../guides/schemas.md#bindings) of MQTT topics to a schema.',
   '[[bridge]]': 'One table for each [bridge](../guides/bridges.md) to another MQTT broker.',
   '[[sink]]':
-    'One table for each [sink](../guides/sinks.md), which copies topics to PostgreSQL, Kafka or an HTTP endpoint.',
+    'One table for each [sink](../guides/sinks.md), which copies topics to PostgreSQL, Kafka, an HTTP endpoint or Parquet files.',
   '[backup]': 'Switches on [continuous backup](../operations/backup.md).',
   '[[access]]': 'One table for each [access rule](../operations/access-control.md).',
   '[security]': 'Settings that apply to all [logins](../operations/security.md) and access rules.',

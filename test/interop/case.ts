@@ -36,6 +36,8 @@ export type ProgramName =
   | 'python-kafka'
   | 'python-mqtt'
   | 'python-serializers'
+  | 'python-parquet'
+  | 'seaweedfs'
   | 'js-serializers'
   | 'go'
   | 'mqtt-sequences';

@@ -21,6 +21,7 @@ const NEEDS: readonly (readonly [RegExp, ...ProgramName[]])[] = [
   [/^etcd$/m, 'etcd'],
   [/\bpromtool\b/, 'promtool'],
   [/\bpsql\b/, 'postgres'],
+  [/^duckdb /m, 'python-parquet'],
   [/\bpython3\b/, 'python-kafka', 'python-mqtt'],
 ];
 

@@ -11,8 +11,10 @@ import {
   preparePython,
   preparePythonWithKafka,
   preparePythonWithMqtt,
+  preparePythonWithParquet,
   preparePythonWithSerializers,
 } from './python.ts';
+import { prepareSeaweedFs } from './seaweedfs.ts';
 import { prepareJsSerializers } from './serializers.ts';
 
 /** Programs that must be fetched or built first. */
@@ -28,6 +30,8 @@ type PreparedName =
   | 'python-kafka'
   | 'python-mqtt'
   | 'python-serializers'
+  | 'python-parquet'
+  | 'seaweedfs'
   | 'js-serializers'
   | 'go'
   | 'mqtt-sequences';
@@ -57,6 +61,8 @@ const PREPARED_BY: Readonly<Record<PreparedName, () => Promise<string | undefine
   'java-mqtt': prepareMqttJava,
   'java-avro': prepareAvroJava,
   python3: preparePython,
+  'python-parquet': preparePythonWithParquet,
+  seaweedfs: prepareSeaweedFs,
   'python-kafka': preparePythonWithKafka,
   'python-mqtt': preparePythonWithMqtt,
   'python-serializers': preparePythonWithSerializers,

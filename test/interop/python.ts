@@ -1,4 +1,5 @@
 // Creates one Python virtual environment per package set under node_modules/.cache.
+import { globSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, isInstalled, run } from '../helpers/child.ts';
 import { cacheDirectory, ensureCached } from './cache.ts';
@@ -33,10 +34,16 @@ const serializers: Environment = {
 
 const mqtt: Environment = { directory: join(cacheDirectory, 'python-mqtt'), packages: ['paho-mqtt==2.2.1'] };
 
+const parquet: Environment = {
+  directory: join(cacheDirectory, 'python-parquet'),
+  packages: ['duckdb==2.0.1', 'duckdb-cli==2.0.1', 'pyarrow==27.0.0', 'pandas==3.1.2', 'polars==2.2.0'],
+};
+
 /** Returns the reason if Python is unavailable. */
 export const preparePython = (): Promise<string | undefined> => prepare(msgpack);
 export const preparePythonWithKafka = (): Promise<string | undefined> => prepare(kafka);
 export const preparePythonWithSerializers = (): Promise<string | undefined> => prepare(serializers);
+export const preparePythonWithParquet = (): Promise<string | undefined> => prepare(parquet);
 export const preparePythonWithMqtt = (): Promise<string | undefined> => prepare(mqtt);
 
 /** Runs a script and returns its stdout. Uses the interpreter directly, because renaming a venv breaks its scripts. */
@@ -46,6 +53,10 @@ export const pythonWithKafka = (script: string, args: readonly string[]): Promis
   run(interpreterOf(kafka.directory), [script, ...args]);
 export const pythonWithSerializers = (script: string, args: readonly string[]): Promise<Buffer> =>
   run(interpreterOf(serializers.directory), [script, ...args]);
+export const pythonWithParquet = (script: string, args: readonly string[]): Promise<Buffer> =>
+  run(interpreterOf(parquet.directory), [script, ...args]);
+export const duckdbProgram = (): string =>
+  globSync(join(parquet.directory, 'lib/*/site-packages/duckdb_cli/duckdb'))[0] ?? 'false';
 export const mqttPythonInterpreter = (): string => interpreterOf(mqtt.directory);
 export const kafkaPythonInterpreter = (): string => interpreterOf(kafka.directory);
 

@@ -38,6 +38,8 @@ import { mqttToKafka } from './mqtt-to-kafka.ts';
 import { nginxWebSocket } from './nginx.ts';
 import { offsets } from './offsets.ts';
 import { packageCases } from './package.ts';
+import { parquetFaults } from './parquet-faults.ts';
+import { parquetReaders } from './parquet-sink.ts';
 import { passingFaultCases } from './passing-faults.ts';
 import { postgresConnectionCases } from './postgres-connections.ts';
 import { postgresSinkCases } from './postgres-sink.ts';
@@ -108,6 +110,8 @@ const cases: readonly InteropCase[] = [
   ...postgresSinkCases,
   kafkaWriterCase,
   sinkFaults,
+  parquetReaders,
+  parquetFaults,
   ...passingFaultCases,
   nginxWebSocket,
   streamsExactlyOnce,
@@ -132,6 +136,8 @@ const BESIDE = new Set([
   ...postgresSinkCases,
   kafkaWriterCase,
   sinkFaults,
+  parquetReaders,
+  parquetFaults,
   ...passingFaultCases,
   bankTransfer,
 ]);

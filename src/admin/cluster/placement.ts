@@ -184,6 +184,7 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
     keyOf: ({ name }) => name,
     priorityOf: ({ nodeId }) => Number(nodeId !== null),
   }),
+  flushSink: SINK,
   resetSink: SINK,
   releaseSink: SINK,
   listSinkGivenUp: SINK,

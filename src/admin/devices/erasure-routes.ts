@@ -7,6 +7,7 @@ import { reservedNames } from '../../../protocols/mapping/device-templates.ts';
 import type { Principal } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { sum } from '../../../storage/base/sum.ts';
+import { matchesAny } from '../../features/sinks/sources.ts';
 import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -85,6 +86,13 @@ const erasurePage = pageSchema(erasureSchema, 'DeviceErasurePage', 'A page of er
 export type ErasurePlan = z.output<typeof planSchema>;
 export type DeviceErasure = z.output<typeof erasureSchema>;
 
+/** The Parquet sinks that copy any of the topics. */
+function archivesOf({ sinks }: AdminTarget, topics: readonly string[]): string[] {
+  return (sinks?.list() ?? [])
+    .filter((sink) => sink.kind === 'parquet' && topics.some((topic) => matchesAny(sink.topics, topic)))
+    .map(({ name, url }) => `the Parquet files of sink "${name}" in ${url}`);
+}
+
 export function erasureRoutes(server: HttpServer, target: AdminTarget): void {
   server.post('/api/v1/device-logins::erase', {
     config: {
@@ -114,7 +122,7 @@ export function erasureRoutes(server: HttpServer, target: AdminTarget): void {
         ...plan,
         records: countRecords(survey),
         isCountComplete: survey.isComplete,
-        notReached: NOT_REACHED,
+        notReached: [...archivesOf(target, plan.topics), ...NOT_REACHED],
       };
     },
   });

@@ -30,6 +30,8 @@ interface Cursors {
   /** Returns the positions in the requested topics. */
   read(): readonly Position[] | Promise<readonly Position[]>;
   count(spans: readonly Span[]): Promise<readonly SpanCount[]>;
+  /** Throws if the cursors must not be moved there. A dry run calls it too. */
+  check?(positions: readonly Position[]): Promise<void>;
   write(positions: readonly Position[]): Promise<void>;
 }
 
@@ -82,6 +84,7 @@ export async function resetCursors(
   const after = await mapConcurrently(moves, LOOKUP_CONCURRENCY, (move) => resolve(hub, move));
   const spans = after.map(({ partition, offset }, index) => spanOf(partition, moves[index]!.offset, offset));
   const counts = isCounted ? await cursors.count(spans) : [];
+  await cursors.check?.(after);
   if (!dryRun) await cursors.write(after);
   const partitions = after.map(({ partition: { topic, partition }, offset }, index) => ({
     topic,

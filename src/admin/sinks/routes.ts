@@ -1,4 +1,4 @@
-// Routes that list, test, pause, reset, release and delete sinks.
+// Routes that list, test, flush, pause, reset, release and delete sinks.
 
 import * as z from 'zod';
 import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
@@ -18,7 +18,7 @@ export const sinkParams = z.strictObject({ sink: z.string().max(64) });
 const sinkSchema = z
   .strictObject({
     name: z.string(),
-    kind: z.enum(['http', 'postgres', 'kafka']),
+    kind: z.enum(['http', 'postgres', 'kafka', 'parquet']),
     url: z.string().meta({ description: 'The target, without credentials, query or HTTP path.' }),
     topics: z.array(z.string()).meta({ description: 'The configured names and prefixes.' }),
     nodeId: z
@@ -33,6 +33,9 @@ const sinkSchema = z
     partitions: count,
     lag: count.nullable().meta({
       description: 'Offsets still to be read, including filtered records. Null until the sink has started.',
+    }),
+    waiting: count.optional().meta({
+      description: "The part of `lag` that waits for a Parquet sink's next file, which is not due yet.",
     }),
     written: count,
     deadLettered: count.meta({
@@ -86,6 +89,7 @@ const sinkSchema = z
         error: null,
         partitions: 4,
         lag: 12,
+        waiting: 0,
         written: 51_200,
         deadLettered: 0,
         skipped: 0,
@@ -123,7 +127,7 @@ const testSchema = z
     message: z.string(),
     records: z.array(triedRecord).optional().meta({
       description:
-        'PostgreSQL: the newest records that the caller may read, which were written and rolled back.',
+        'PostgreSQL and Parquet: the newest records that the caller may read, which were tried but not stored.',
     }),
   })
   .meta({
@@ -193,6 +197,26 @@ const releaseSchema = z
     ],
   });
 
+const flushQuery = z.strictObject({
+  wait: z.enum(['again']).optional().meta({
+    description: 'Waits for the flush in progress, instead of starting one that includes newer records.',
+  }),
+});
+
+const flushSchema = z
+  .strictObject({
+    name: z.string(),
+    isStored: z.boolean().meta({
+      description: 'False if the flush goes on after ten seconds. Then repeat the request with `wait=again`.',
+    }),
+  })
+  .meta({
+    id: 'SinkFlush',
+    description: 'The state of a flush.',
+    examples: [{ name: 'lake', isStored: true }],
+  });
+
+export type SinkFlush = z.output<typeof flushSchema>;
 export type SinkItem = z.output<typeof sinkSchema>;
 export type SinkTest = z.output<typeof testSchema>;
 export type TriedRecord = z.output<typeof triedRecord>;
@@ -224,9 +248,11 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     handler: ({ principal, query }) => {
       requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
       const isUpgraded = allowsFeature(hub.cluster, 'sink-files');
-      const items = (target.sinks?.list() ?? []).map(({ lastRejection, filtered, ...sink }) => ({
+      // Until the upgrade, a Parquet sink does not start, and the list of problems says so.
+      const sinks = (target.sinks?.list() ?? []).filter(({ kind }) => isUpgraded || kind !== 'parquet');
+      const items = sinks.map(({ lastRejection, filtered, waiting, ...sink }) => ({
         ...sink,
-        ...(isUpgraded && { filtered }),
+        ...(isUpgraded && { filtered, waiting }),
         // The target's reason can quote the record.
         lastRejection:
           lastRejection && hub.access.allows(principal, 'read', 'topic', lastRejection.topic)
@@ -256,6 +282,26 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     },
   });
 
+  server.post('/api/v1/sinks/:sink(^.+)::flush', {
+    config: { role: 'operator', errorCodes: ['not_found', 'conflict'] },
+    schema: {
+      operationId: 'flushSink',
+      summary: 'Write the records that wait for a sink now, and wait until its target has them.',
+      tags: ['sinks'],
+      params: sinkParams,
+      querystring: flushQuery,
+      response: { 200: flushSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { sink: name }, query }) => {
+      requireAccess(hub.access, principal, 'alter-configs', 'cluster', hub.cluster.clusterId);
+      if (!target.sinks?.list().some((sink) => sink.name === name)) throw unknownSink(name);
+      const isStored = await target.sinks.flush(name, query.wait === 'again');
+      if (typeof isStored === 'string')
+        throw new AdminError('conflict', `sink "${name}" cannot flush: ${isStored}`);
+      return { name, isStored };
+    },
+  });
+
   for (const [verb, summary] of Object.entries(PAUSE_SUMMARIES))
     server.post(`/api/v1/sinks/:sink(^.+)::${verb}`, {
       config: { role: 'operator', errorCodes: ['not_found', 'conflict', 'not_ready'] },
@@ -277,7 +323,7 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     });
 
   server.post('/api/v1/sinks/:sink(^.+)::reset', {
-    config: { role: 'operator', errorCodes: ['not_found', 'storage', 'not_ready'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'conflict', 'storage', 'not_ready'] },
     bodyLimit: RESET_BODY_BYTES_MAX,
     schema: {
       operationId: 'resetSink',
@@ -292,6 +338,10 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
       const result = await resetCursors(hub, principal, body, {
         read: () => selectPositions(target, name, body.topics),
         count: (spans) => target.sinks!.count(name, spans),
+        async check(positions) {
+          const problem = await target.sinks!.checkReset(name, positions);
+          if (problem !== undefined) throw new AdminError('conflict', problem, { field: 'to' });
+        },
         async write(positions) {
           const problem = await target.sinks!.reset(name, positions);
           if (problem !== undefined) throw new AdminError('not_ready', problem, { hint: 'retry' });

@@ -18,9 +18,19 @@ export interface DirectorySettings {
   readonly root: string;
   readonly localDirectories: readonly string[];
   readonly localReserveBytes: number;
+  readonly isArchive?: boolean | undefined;
   /** Whether an object has been written to a disk that holds none of `localDirectories`. */
   readonly wasOnOtherDisk?: boolean;
 }
+
+/** For new files and folders. */
+interface Access {
+  /** Of a folder. A file lacks the bits for searching. */
+  readonly mode: number;
+  readonly gid?: number;
+}
+
+const PRIVATE: Access = { mode: 0o700 };
 
 let hasRemovedAbandoned = false;
 
@@ -30,10 +40,12 @@ export const directoryFiles = {
     const { root } = settings;
     const sharedWith = await checkDisk(settings, bytes.length);
     const temporary = join(root, TEMPORARY_DIRECTORY, randomUUID());
-    await makeDirectories(root, [TEMPORARY_DIRECTORY]);
+    const access = settings.isArchive ? await accessOf(root) : PRIVATE;
+    await makeDirectory(dirname(temporary), access);
     try {
-      const file = await fs.open(temporary, 'wx', 0o600);
+      const file = await fs.open(temporary, 'wx', access.mode & 0o666);
       try {
+        await setGroup(temporary, access);
         await new FlushPacer().append(file, bytes);
         await file.sync();
       } finally {
@@ -41,7 +53,8 @@ export const directoryFiles = {
       }
       if (!hasRemovedAbandoned) await removeAbandoned(temporary);
       const parents = key.split('/').slice(0, -1);
-      const place = () => makeDirectories(root, parents).then(() => publish(temporary, root, key));
+      const place = () =>
+        makeDirectories(root, parents, access).then(() => publish(temporary, settings, key));
       // A concurrent delete may remove a parent while it is empty.
       await place().catch((error: unknown) => (codeOf(error) === 'ENOENT' ? place() : Promise.reject(error)));
       // Every parent, because the process that created one may have died before flushing it.
@@ -104,10 +117,14 @@ export const directoryFiles = {
   },
 };
 
-export function toTargetError(error: unknown, root: string): TargetError {
+export function nameOf({ root, isArchive }: DirectorySettings): string {
+  return `${isArchive ? 'directory' : 'backup directory'} ${root}`;
+}
+
+export function toTargetError(error: unknown, settings: DirectorySettings): TargetError {
   if (error instanceof TargetError) return error;
   const code = codeOf(error);
-  const message = `backup directory ${root}: ${(error as Error).message}`;
+  const message = `${nameOf(settings)}: ${(error as Error).message}`;
   if (['ENOSPC', 'EDQUOT', 'EFBIG'].includes(code)) return new TargetError('full', message);
   return new TargetError(['EACCES', 'EPERM', 'EROFS'].includes(code) ? 'denied' : 'unavailable', message);
 }
@@ -132,7 +149,7 @@ async function checkRoot(settings: DirectorySettings): Promise<string | undefine
   if (!status?.isDirectory())
     throw new TargetError(
       'unavailable',
-      `backup directory ${root} does not exist; mount its file system, or create the directory`,
+      `${nameOf(settings)} does not exist; mount its file system, or create the directory`,
     );
   if (sep === '/') {
     const [fstab, mounts] = await Promise.all(
@@ -142,7 +159,7 @@ async function checkRoot(settings: DirectorySettings): Promise<string | undefine
     if (point)
       throw new TargetError(
         'unavailable',
-        `backup directory ${root} is on ${point}, which is in /etc/fstab but is not mounted`,
+        `${nameOf(settings)} is on ${point}, which is in /etc/fstab but is not mounted`,
       );
   }
   for (const directory of localDirectories) {
@@ -150,7 +167,7 @@ async function checkRoot(settings: DirectorySettings): Promise<string | undefine
     if (!wasOnOtherDisk) return directory;
     throw new TargetError(
       'unavailable',
-      `backup directory ${root} is now on the same disk as ${directory}; mount its file system again, or restart the hub to accept this`,
+      `${nameOf(settings)} is now on the same disk as ${directory}; mount its file system again, or restart the hub to accept this`,
     );
   }
   return undefined;
@@ -164,24 +181,58 @@ async function checkDisk(settings: DirectorySettings, byteSize: number): Promise
   if (bavail * bsize - byteSize >= localReserveBytes) return directory;
   throw new TargetError(
     'full',
-    `backup directory ${root} is on the same disk as ${directory}, where ${localReserveBytes} bytes must stay free; check that its file system is mounted`,
+    `${nameOf(settings)} is on the same disk as ${directory}, where ${localReserveBytes} bytes must stay free; check that its file system is mounted`,
   );
 }
 
-async function makeDirectories(root: string, names: readonly string[]): Promise<void> {
-  for (let depth = 1; depth <= names.length; depth++)
-    await fs.mkdir(join(root, ...names.slice(0, depth)), 0o700).catch(ignoring('EEXIST'));
+/** The root's group, and what it lets that group and others read. */
+async function accessOf(root: string): Promise<Access> {
+  const { mode, gid } = await fs.stat(root);
+  return { mode: PRIVATE.mode | (mode & 0o055), gid };
 }
 
-async function publish(temporary: string, root: string, key: string): Promise<void> {
+/** If this user may not give a file to the group, its own group gets no more than other users. */
+async function setGroup(path: string, { mode, gid }: Access): Promise<void> {
+  if (gid === undefined) return;
+  const status = await fs.stat(path);
+  if (status.gid === gid || (await fs.chown(path, -1, gid).then(() => true, ignoring(...UNSUPPORTED))))
+    return;
+  await fs.chmod(path, status.mode & (0o707 | ((mode & 0o007) << 3))).catch(ignoring(...UNSUPPORTED));
+}
+
+async function makeDirectory(path: string, access: Access): Promise<void> {
+  if (await fs.mkdir(path, access.mode).then(() => true, ignoring('EEXIST'))) await setGroup(path, access);
+}
+
+async function makeDirectories(root: string, names: readonly string[], access: Access): Promise<void> {
+  for (let depth = 1; depth <= names.length; depth++) {
+    const path = join(root, ...names.slice(0, depth));
+    if (access.gid === undefined) await makeDirectory(path, access);
+    else if (!(await fs.stat(path).catch(ignoring('ENOENT')))) {
+      // Renamed into place, so that a crash cannot leave it with the wrong group.
+      const temporary = join(root, TEMPORARY_DIRECTORY, randomUUID());
+      await makeDirectory(temporary, access);
+      await fs.rename(temporary, path).catch(ignoring('EEXIST', 'ENOTEMPTY'));
+    }
+  }
+}
+
+async function publish(temporary: string, settings: DirectorySettings, key: string): Promise<void> {
+  const { root } = settings;
   const path = join(root, key);
   const exists = new TargetError('exists', `object ${key} already exists in ${root}`);
   try {
     return await fs.link(temporary, path);
   } catch (error) {
     if (codeOf(error) === 'EEXIST') throw exists;
-    if (!UNSUPPORTED.includes(codeOf(error))) throw error;
+    if (!UNSUPPORTED.includes(codeOf(error)) || (settings.isArchive && codeOf(error) === 'EACCES'))
+      throw error;
   }
+  if (settings.isArchive)
+    throw new TargetError(
+      'invalid',
+      `${nameOf(settings)} cannot take a hard link, so records could be written twice; use a file system that has them, or S3`,
+    );
   // Without hard links, only rename is atomic. It overwrites, so a lock file excludes other writers of this key.
   const lock = join(dirname(temporary), `${key.replaceAll('/', ',').slice(-240)}.lock`);
   await takeLock(lock, temporary);
@@ -195,7 +246,8 @@ async function publish(temporary: string, root: string, key: string): Promise<vo
 
 /** Waits for the lock's holder, or takes over from one that has failed. A lock does not mean that its object exists. */
 async function takeLock(lock: string, newFile: string): Promise<void> {
-  const create = () => fs.writeFile(lock, '', { flag: 'wx' }).then(() => true, ignoring('EEXIST'));
+  const create = () =>
+    fs.writeFile(lock, '', { flag: 'wx', mode: 0o600 }).then(() => true, ignoring('EEXIST'));
   for (let waitedMs = 0; !(await create()); waitedMs += LOCK_POLL_MS) {
     const status = await fs.stat(lock).catch(ignoring('ENOENT'));
     const ageMs = status ? Math.max(0, (await fs.stat(newFile)).mtimeMs - status.mtimeMs) : 0;
@@ -211,7 +263,8 @@ async function removeAbandoned(newFile: string): Promise<void> {
   for (const name of await fs.readdir(dirname(newFile))) {
     const path = join(dirname(newFile), name);
     const status = await fs.stat(path).catch(ignoring('ENOENT'));
-    if (status && status.mtimeMs < nowMs - ABANDONED_AFTER_MS) await fs.rm(path, { force: true });
+    if (status && status.mtimeMs < nowMs - ABANDONED_AFTER_MS)
+      await fs.rm(path, { force: true, recursive: true });
   }
 }
 

@@ -3,7 +3,7 @@
 import type { WorkerProcess } from '../../../storage/base/relayed-process.ts';
 import { startWorkerProcess } from '../../../storage/base/start-worker.ts';
 import type { FileReply, FileRequest } from './directory.worker.ts';
-import type { DirectorySettings, directoryFiles } from './directory-files.ts';
+import { type DirectorySettings, type directoryFiles, nameOf } from './directory-files.ts';
 import {
   type BackupTarget,
   type ByteRange,
@@ -39,7 +39,7 @@ export class DirectoryTarget implements BackupTarget {
 
   constructor(root: string, options: TargetOptions) {
     const { localDirectories = [], localReserveBytes = DEFAULT_LOCAL_RESERVE_BYTES } = options;
-    this.#settings = { root, localDirectories, localReserveBytes };
+    this.#settings = { root, localDirectories, localReserveBytes, isArchive: options.isArchive };
     this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#onSharedDisk = options.onSharedDisk;
   }
@@ -89,7 +89,7 @@ export class DirectoryTarget implements BackupTarget {
       signal?.throwIfAborted();
       if (this.#isClosed || this.#stuckChild !== undefined) {
         const state = this.#isClosed ? 'is closed' : 'still does not respond';
-        throw new TargetError('unavailable', `backup directory ${this.#settings.root} ${state}`);
+        throw new TargetError('unavailable', `${nameOf(this.#settings)} ${state}`);
       }
       const request: FileRequest = { id: this.#nextId++, method, settings: this.#settings, parameters };
       this.#child ??= this.#start();
@@ -144,7 +144,7 @@ export class DirectoryTarget implements BackupTarget {
     clearTimeout(this.#timer);
     this.#child?.kill('SIGKILL');
     this.#child = undefined;
-    const message = `backup directory ${this.#settings.root} ${state}`;
+    const message = `${nameOf(this.#settings)} ${state}`;
     for (const { settle } of this.#pending.values()) settle({ error: { code: 'unavailable', message } });
     this.#pending.clear();
   }

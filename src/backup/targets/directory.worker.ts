@@ -15,12 +15,14 @@ export interface FileReply {
   readonly error?: Pick<TargetError, 'code' | 'message'>;
 }
 
+// Every mode is explicit. A later chmod would clear a folder's setgid bit, which systemd may forbid to set again.
+process.umask(0);
 process.on('message', async ({ id, method, settings, parameters }: FileRequest) => {
   let reply: FileReply;
   try {
     reply = { id, result: await Reflect.apply(directoryFiles[method], undefined, [settings, ...parameters]) };
   } catch (cause) {
-    const { code, message } = toTargetError(cause, settings.root);
+    const { code, message } = toTargetError(cause, settings);
     reply = { id, error: { code, message } };
   }
   process.send?.(reply, () => {});

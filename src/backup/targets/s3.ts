@@ -32,11 +32,13 @@ export class S3Target implements BackupTarget {
   /** Empty, or ending with `/`. */
   readonly #prefix: string;
   #acceptsConditions = true;
+  readonly #requiresConditions: boolean;
   readonly #versions: Pick<TargetOptions, 'oldVersions' | 'onVersionKept'>;
 
   /** @throws TargetError invalid */
   constructor(url: URL, options: TargetOptions) {
     this.#client = new S3Client(url.hostname, options);
+    this.#requiresConditions = options.isArchive === true;
     this.#versions = { oldVersions: options.oldVersions, onVersionKept: options.onVersionKept };
     const prefix = url.pathname.replace(/^\/|\/$/g, '');
     if (prefix !== '' && !isKey(prefix))
@@ -50,12 +52,17 @@ export class S3Target implements BackupTarget {
   async put(key: string, body: Uint8Array, signal?: AbortSignal): Promise<void> {
     checkSize(key, body.length);
     const exists = new TargetError('exists', `object ${key} already exists in ${this.#location}`);
-    // Some servers accept If-None-Match and ignore it.
-    if (await this.#head(key, signal)) throw exists;
+    // Some servers accept If-None-Match and ignore it. A sink detects them by writing an object twice.
+    if (!this.#requiresConditions && (await this.#head(key, signal))) throw exists;
     const request = { method: 'PUT', path: this.#pathOf(key), body } as const;
     let response = this.#acceptsConditions
       ? await this.#client.send({ ...request, headers: { 'If-None-Match': '*' } }, signal)
       : undefined;
+    if (response?.status === 501 && this.#requiresConditions)
+      throw new TargetError(
+        'invalid',
+        `${this.#location} refuses If-None-Match; use a server with conditional writes`,
+      );
     if (response === undefined || response.status === 501) {
       this.#acceptsConditions = false;
       response = await this.#client.send(request, signal);

@@ -1,4 +1,4 @@
-// The object store that holds restore points. See README.md.
+// The object store that holds restore points, or the files of a Parquet sink. See README.md.
 
 export const OBJECT_BYTES_MAX = 1024 * 1024 * 1024;
 export const DEFAULT_TIMEOUT_MS = 60_000;
@@ -36,6 +36,11 @@ export interface BackupTarget {
 }
 
 export interface TargetOptions {
+  /**
+   * For a sink's files. A `put` then fails with `invalid` unless the store itself prevents overwriting, even by a concurrent
+   * writer. New files and folders take the group and read permissions of a target directory.
+   */
+  readonly isArchive?: boolean | undefined;
   /** How long the target may make no progress before a call fails. */
   readonly timeoutMs?: number | undefined;
   /** Directory targets: the hub's data directory and volumes. A target on one of their disks leaves `localReserveBytes` free. */

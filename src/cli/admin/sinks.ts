@@ -1,7 +1,7 @@
 import type { SinkTestRecord } from '../../../protocols/port/index.ts';
 import { sinkState } from '../../admin/forwarder-states.ts';
 import type { GivenUpCount, SinkGivenUp } from '../../admin/sinks/given-up-routes.ts';
-import type { SinkItem, SinkRelease, SinkTest } from '../../admin/sinks/routes.ts';
+import type { SinkFlush, SinkItem, SinkRelease, SinkTest } from '../../admin/sinks/routes.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { collect, parsePositiveInteger } from '../arguments.ts';
@@ -24,6 +24,7 @@ const EXAMPLES = `
 Examples:
   polylog sinks list
   polylog sinks test warehouse
+  polylog sinks flush lake
   polylog sinks pause warehouse
   polylog sinks reset warehouse --to time:-1h --dry-run
   polylog sinks release warehouse
@@ -34,7 +35,7 @@ const sinkPath = (sink: string): string => `/api/v1/sinks/${encodeURIComponent(s
 
 export function addSinkCommands(cli: CommandLine): void {
   const { io } = cli;
-  const sinks = addCommandGroup(cli, 'sinks', 'show, test, pause, reset and repair sinks', EXAMPLES);
+  const sinks = addCommandGroup(cli, 'sinks', 'show, test, flush, pause, reset and repair sinks', EXAMPLES);
 
   addListCommand<SinkItem>(cli, sinks, {
     description: 'list sinks with their state and lag',
@@ -72,6 +73,19 @@ export function addSinkCommands(cli: CommandLine): void {
             `${ok ? `${message}\n` : ''}${triedRecordsText(records, columns)}`,
         );
         if (!result.ok) throw new CommandError(`sink "${sink}" cannot use its target: ${message}`);
+      }),
+    );
+
+  addAdminCommand(sinks, 'flush', 'write the waiting records now, and return when they are stored', [
+    'sinks flush lake',
+  ])
+    .argument('<sink>')
+    .action(
+      adminAction(cli, async (admin, options: AdminOptions, sink: string) => {
+        const path = `${sinkPath(sink)}:flush`;
+        let result = await admin.request<SinkFlush>('POST', path);
+        while (!result.isStored) result = await admin.request<SinkFlush>('POST', `${path}?wait=again`);
+        print(io, options, result, () => 'The records that were waiting are stored.\n');
       }),
     );
 
@@ -196,6 +210,7 @@ function* notesOf(sink: SinkItem): Generator<string> {
   if (error !== null) yield error;
   else if (lastError !== null)
     yield `Last error, at ${new Date(lastError.atMs).toISOString()}: ${lastError.message}`;
+  if (sink.waiting) yield `Records that wait for the next file: ${sink.waiting}.`;
   if (sink.held > 0) yield `Rejected records that are held: ${sink.held}.`;
   if (sink.givenUp) yield `Skipped records that can be sent again: ${sink.givenUp}.`;
   if (sink.filtered) yield `Records that did not match where: ${sink.filtered}.`;

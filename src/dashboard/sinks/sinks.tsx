@@ -36,7 +36,16 @@ const COLUMNS: Column<SinkItem>[] = [
     ),
   },
   { title: 'State', class: 'fill', cell: (sink) => <State {...sink} /> },
-  { title: 'Lag', class: 'number', cell: (sink) => formatCount(sink.lag) },
+  {
+    title: 'Lag',
+    class: 'number',
+    cell: ({ lag, waiting = 0 }) => (
+      <>
+        {formatCount(lag)}
+        {waiting > 0 && <div class="muted">{formatCount(waiting)} for the next file</div>}
+      </>
+    ),
+  },
   {
     title: 'Written',
     class: 'number optional',
@@ -185,7 +194,10 @@ function State(sink: SinkItem) {
 export function Sinks() {
   return (
     <>
-      <PageHeader title="Sinks" note="Copies of topics to PostgreSQL, Kafka and HTTP endpoints." />
+      <PageHeader
+        title="Sinks"
+        note="Copies of topics to PostgreSQL, Kafka, HTTP endpoints and Parquet files."
+      />
       <Card title="Configured sinks">
         <PagedTable
           url="sinks"

@@ -42,7 +42,10 @@ export class Cancellation {
   }
 
   /** Aborts the call at the timeout or on cancellation, and rejects then even if the call ignores its signal. */
-  async call<Result>(timeoutMs: number, work: (signal: AbortSignal) => Promise<Result>): Promise<Result> {
+  async call<Result>(
+    timeoutMs: number | undefined,
+    work: (signal: AbortSignal) => Promise<Result>,
+  ): Promise<Result> {
     const stopped = () => new TargetOutage('The sink has stopped.');
     if (this.#isCancelled) throw stopped();
     const controller = new AbortController();
@@ -54,14 +57,17 @@ export class Cancellation {
       };
     });
     const onCancel = (): void => abort(stopped());
-    const timer = this.#clock.setTimer(timeoutMs, () =>
-      abort(new TargetTimeout(`The target did not respond within ${formatDuration(timeoutMs)}.`)),
-    );
+    const timer =
+      timeoutMs === undefined
+        ? undefined
+        : this.#clock.setTimer(timeoutMs, () =>
+            abort(new TargetTimeout(`The target did not respond within ${formatDuration(timeoutMs)}.`)),
+          );
     this.#listeners.add(onCancel);
     try {
       return await Promise.race([aborted, work(controller.signal)]);
     } finally {
-      timer.cancel();
+      timer?.cancel();
       this.#listeners.delete(onCancel);
     }
   }

@@ -8,6 +8,10 @@ export async function createWriter(context: WriterContext): Promise<SinkWriter> 
       return new (await import('./writers/http.ts')).HttpWriter(context, target);
     case 'postgres':
       return new (await import('./writers/postgres.ts')).PostgresWriter(context, target);
+    case 'parquet': {
+      const { ParquetWriter } = await import('./writers/parquet/writer.ts');
+      return new ParquetWriter(context, target, await context.openStore(target));
+    }
     case 'kafka':
       return new (await import('./writers/kafka.ts')).KafkaWriter(context, target);
   }

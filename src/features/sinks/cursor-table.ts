@@ -31,6 +31,8 @@ export interface Cursor {
   readonly lost?: number;
   /** The undismissed dead letters whose records are not remembered. */
   readonly deadLetters?: number;
+  /** Identifies the directory or prefix that has this partition's cursor. If it no longer has, its mount may be missing. */
+  readonly location?: string;
 }
 
 export type CursorChange = readonly [
@@ -114,6 +116,10 @@ export class CursorTable {
 
   cursorOf(sink: string, partition: CursorChange[0]): Cursor | undefined {
     return this.#entriesOf(sink)?.get(cursorKey(sink, partition)) as Cursor | undefined;
+  }
+
+  hasUsed(sink: string, location: string): boolean {
+    return this.partitionsOf(sink).some((partition) => this.cursorOf(sink, partition)!.location === location);
   }
 
   /** In ascending order. */

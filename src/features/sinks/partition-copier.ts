@@ -13,7 +13,7 @@ import type {
   Span,
   SpanCount,
 } from '../../../protocols/port/index.ts';
-import { countOffsets } from '../../../protocols/records/lag.ts';
+import { countOffsets, lagFrom } from '../../../protocols/records/lag.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Attempts } from './attempts.ts';
@@ -23,12 +23,14 @@ import type { Cursor } from './cursor-table.ts';
 import { DeadLetterBlocked, writeDeadLetter } from './dead-letters.ts';
 import type { Destination } from './destination.ts';
 import { errorText } from './error-text.ts';
+import { FileSchedule } from './file-schedule.ts';
 import type { PendingRecords } from './pending-records.ts';
 import { type RecordReader, unreadable } from './record-reader.ts';
 import type { SinkStatus } from './sink-status.ts';
 import { type GivenUpRuns, Undelivered } from './undelivered.ts';
 import {
   DestinationMissing,
+  type OpenFiles,
   type PartitionWriter,
   type RecordRejected,
   type SinkRecord,
@@ -60,10 +62,14 @@ export interface CopierContext {
   storeCursors(): Promise<void>;
 }
 
+type Tally = Record<'written' | 'looped' | 'filtered', number>;
+
 /** A partition with a backlog gives up its permit after this time. */
 const TURN_MS = 1000;
 /** Minimum interval between writes to the target that only move its cursor past filtered records. */
 const CURSOR_ONLY_WRITE_MS = 1000;
+/** A file's commit lists the records that it sends again. */
+const RESENT_RECORDS_MAX = 1000;
 const EMPTY_READ_DELAY_MS = 50;
 /** The time that a target has to create a missing destination before the sink reports it. */
 const CREATION_MS = 2000;
@@ -74,9 +80,19 @@ export class PartitionCopier {
   readonly #context: CopierContext;
   readonly #destination: Destination;
   readonly #sender: BatchSender;
+  /** Present if the writer has files. */
+  readonly #schedule: FileSchedule | undefined;
   /** Where a target without a cursor starts. */
   readonly #startOffset: number;
   #offset: number;
+  /** While files are open, the offset of their first record. `#offset` is then ahead of the cursor. */
+  #filesOffset: number | undefined;
+  /** The last files whose commit failed. The target's cursor shows whether it took effect. */
+  #unconfirmed: { readonly nextOffset: number; readonly tally: Tally } | undefined;
+  /** The records below this offset that were given up for such files have their dead letters, and are counted. */
+  #reportedEnd = 0;
+  /** See {@link Cursor.location}. */
+  #location: string | undefined;
   #isReset: boolean;
   /** See {@link Cursor.restore}. 0 before the first restore. */
   #restore: number;
@@ -99,6 +115,10 @@ export class PartitionCopier {
   #failure: unknown;
   #failingSinceMs = 0;
   #wake: (() => void) | undefined;
+  /** Ends the delay before a retry. */
+  #retryNow: (() => void) | undefined;
+  /** Present while a flush waits for the end of an attempt. */
+  #attemptEnd: PromiseWithResolvers<void> | undefined;
 
   constructor(context: CopierContext, partition: Partition, cursor: Cursor, givenUp: GivenUpRuns) {
     this.#context = context;
@@ -115,6 +135,8 @@ export class PartitionCopier {
     // A cursor stored without its start has sent everything that the log holds, unless it started at the end.
     const assumedStart = options.from === 'latest' ? cursor.offset : partition.logStartOffset;
     this.#startOffset = Math.min(cursor.start ?? assumedStart, cursor.offset);
+    this.#schedule = writer.files && new FileSchedule(hub, partition, options.lingerMs);
+    this.#location = cursor.location;
     this.#destination = context.destinationOf(partition);
     this.#sender = new BatchSender({
       clock: hub.clock,
@@ -128,8 +150,9 @@ export class PartitionCopier {
 
   get cursor(): Cursor {
     return {
-      offset: this.#offset,
+      offset: this.#filesOffset ?? this.#offset,
       start: this.#startOffset,
+      ...(this.#location !== undefined && { location: this.#location }),
       ...(this.#isReset && { isReset: true }),
       ...(this.#restore > 0 && { restore: this.#restore }),
       ...(this.#storesTargetMax && { targetMax: this.#targetOffsetMax }),
@@ -147,6 +170,14 @@ export class PartitionCopier {
       0,
       undelivered.lostCount + countOffsets(partition, this.#offset, partition.logStartOffset),
     );
+  }
+
+  /** The offsets whose file is not due yet. */
+  get waitingCount(): number {
+    const { partition } = this;
+    const isWaiting =
+      this.#failure === undefined && this.#filesOffset === undefined && this.#schedule?.waitMs(this.#offset);
+    return isWaiting ? lagFrom(partition, this.#offset, partition.lastStableOffset) : 0;
   }
 
   /** The undelivered records, once the topic has been deleted. */
@@ -214,6 +245,23 @@ export class PartitionCopier {
     return { lost, deadLetters, givenUp };
   }
 
+  /** Resolves when the records that the log has now are stored, or with the reason why an attempt did not store them. */
+  async flush(): Promise<string | undefined> {
+    const endOffset = this.partition.lastStableOffset;
+    const isStored = (): boolean => this.cursor.offset >= endOffset && this.undelivered.dueCount === 0;
+    this.#schedule?.hasten();
+    while (!isStored() && !this.partition.deleted) {
+      if (this.#hasEnded) return 'The sink has stopped or restarted.';
+      this.#attemptEnd ??= Promise.withResolvers();
+      this.#wake?.();
+      this.#retryNow?.();
+      await this.#attemptEnd.promise;
+      if (this.#failure !== undefined && !isStored())
+        return errorText(this.#failure, this.#context.options.target);
+    }
+    return undefined;
+  }
+
   /** Reads the target's cursor again. */
   reopen(): void {
     this.#writer = undefined;
@@ -236,13 +284,20 @@ export class PartitionCopier {
         failures = 0;
         this.#failure = undefined;
         status.recover(this);
+        this.#endAttempt();
         await this.#awaitWork();
       } catch (error) {
         if (!this.#hasEnded) await this.#awaitRetry(error, ++failures);
       }
     }
     unsubscribe();
+    this.#endAttempt();
     if (this.partition.deleted) status.recover(this);
+  }
+
+  #endAttempt(): void {
+    this.#attemptEnd?.resolve();
+    this.#attemptEnd = undefined;
   }
 
   #followLogStart(): void {
@@ -251,7 +306,8 @@ export class PartitionCopier {
 
   #keepTargetMax(): void {
     if (this.#storesTargetMax || this.partition.highWatermark <= this.#targetOffsetMax) return;
-    if (this.#context.writer.cursors === undefined || this.#hasEnded) return;
+    const { cursors, files } = this.#context.writer;
+    if ((cursors ?? files) === undefined || this.#hasEnded) return;
     this.#storesTargetMax = true;
     this.#context.onMoved(this);
     this.#context.storeCursors().catch(() => {}); // scheduled again after a failure
@@ -262,6 +318,7 @@ export class PartitionCopier {
     const { partition } = this;
     const { suspects, searchOffset } = this.#sender;
     this.#failure = error;
+    this.#endAttempt();
     // A failed write may have committed, which only the target's cursor can show.
     if (!this.#isHolding) this.#writer = undefined;
     suspects.forgetBatch();
@@ -269,7 +326,13 @@ export class PartitionCopier {
     if (failures === 1) this.#failingSinceMs = hub.clock.monotonic();
     if (!(error instanceof DestinationMissing) || hub.clock.monotonic() - this.#failingSinceMs >= CREATION_MS)
       status.fail(this, errorText(error, options.target), partition);
-    if (!(error instanceof RecordsHeld)) return attempts.backOff(failures);
+    if (!(error instanceof RecordsHeld))
+      return attempts.backOff(failures, (wake) => {
+        this.#retryNow = wake;
+        return () => {
+          this.#retryNow = undefined;
+        };
+      });
     status.showRejection(partition, error.offset, errorText(error.rejection, options.target));
     await attempts.backOff(1);
     if (suspects.hasEvidence(error.offset) || searchOffset < partition.lastStableOffset) return;
@@ -313,7 +376,24 @@ export class PartitionCopier {
     return this.#targetOffset !== undefined && this.#targetOffset !== this.#offset;
   }
 
+  /** A wake-up does not restart the timer, because every append causes one. */
+  async #awaitFile(schedule: FileSchedule): Promise<void> {
+    const { partition } = this;
+    const needsTurn = (): boolean =>
+      this.#hasEnded ||
+      this.undelivered.dueCount > 0 ||
+      this.#offset < partition.logStartOffset ||
+      this.#offset > partition.highWatermark ||
+      schedule.waitMs(this.#offset) === 0;
+    while (!needsTurn())
+      await this.#context.stopping.wait(schedule.waitMs(this.#offset), (wake) =>
+        this.#subscribe(() => needsTurn() && wake()),
+      );
+    await nextSlice('sinks');
+  }
+
   async #awaitWork(): Promise<void> {
+    if (this.#schedule !== undefined) return this.#awaitFile(this.#schedule);
     const { hub, stopping, options } = this.#context;
     // Cached reads of filtered records involve no I/O, and would starve the event loop.
     if (this.#hasWork && this.#offset < this.#seenEndOffset) return nextSlice('sinks');
@@ -341,24 +421,88 @@ export class PartitionCopier {
       this.undelivered.lostCount += countOffsets(partition, fromOffset, toOffset);
       this.#context.status.lose(partition, fromOffset, toOffset);
     }
+    if (writer.files !== undefined) return this.#writeFiles(writer, writer.files);
     if (this.undelivered.dueCount > 0) await this.#resend(writer);
     this.#seenEndOffset = partition.lastStableOffset;
     const pending = await this.#read(this.#offset);
-    if (pending !== undefined) await this.#send(writer, pending);
+    if (pending !== undefined) await this.#send(writer, pending, this.#context.status.counters);
     if (this.#isTargetCursorBehind && this.#context.hub.clock.monotonic() >= this.#cursorWriteDueMs)
       await this.#jumpTo(writer, this.#offset);
+  }
+
+  /** Adds the records that are due to the files, and commits those that precede any failure. */
+  async #writeFiles(writer: PartitionWriter, files: OpenFiles): Promise<void> {
+    const context = this.#context;
+    const isDue = this.#isHolding || (await this.#schedule!.isDue(this.#offset));
+    const [startOffset, endOffset] = [this.#offset, isDue ? this.partition.lastStableOffset : 0];
+    const { cursor: _, ...uncommitted } = writer;
+    const tally = { written: 0, looped: 0, filtered: 0 };
+    const resent: number[] = [];
+    let failure: unknown;
+    this.#filesOffset = startOffset;
+    try {
+      await this.#resend(uncommitted, resent);
+      while (this.#offset < endOffset && this.#mayContinue && !files.isFull()) {
+        const pending = await this.#read(this.#offset);
+        if (pending === undefined) break;
+        await this.#send(uncommitted, pending, tally);
+        pending.free();
+      }
+    } catch (error) {
+      failure = error;
+    }
+    const nextOffset = this.#offset;
+    try {
+      if (nextOffset > startOffset || resent.length > 0) {
+        // The hub must know the given-up records before the target's cursor passes them.
+        await context.storeCursors();
+        this.#unconfirmed = { nextOffset, tally };
+        await context.call((signal) => files.commit(nextOffset, resent, signal));
+      }
+    } catch (error) {
+      this.#offset = startOffset;
+      this.#sender.reset();
+      throw error;
+    } finally {
+      this.#filesOffset = undefined;
+      files.discard();
+    }
+    this.#confirmFiles(nextOffset, resent);
+    context.onMoved(this);
+    if (failure !== undefined) throw failure;
+  }
+
+  /** Accounts for the last commit, given the target's cursor. */
+  #confirmFiles(storedOffset: number | undefined, resent: readonly number[]): void {
+    const { counters } = this.#context.status;
+    if (this.#unconfirmed !== undefined && this.#unconfirmed.nextOffset === storedOffset) {
+      counters.written += this.#unconfirmed.tally.written;
+      counters.filtered += this.#unconfirmed.tally.filtered;
+      this.#reportedEnd = 0;
+    }
+    this.#unconfirmed = undefined;
+    for (const offset of resent) if (this.undelivered.has(offset)) this.#redeliver(offset);
   }
 
   async #open(): Promise<PartitionWriter> {
     const context = this.#context;
     const { topic, topicId, partition } = this.partition;
-    const writer = await context.call((signal) => context.writer.open({ topic, topicId, partition }, signal));
+    const location = context.writer.files?.location;
+    const isKnown = location !== undefined && location === this.#location;
+    const writer = await context.call((signal) =>
+      context.writer.open({ topic, topicId, partition }, signal, isKnown),
+    );
     // A deposed owner that has just fenced its successor must not move the cursor from outdated state.
     if (writer.cursor !== undefined) await context.confirmOwner();
     const storedOffset = writer.cursor?.offset;
     const restoredEnd = this.#restoredEnd;
-    if (this.#isReset) await this.#jumpTo(writer, this.#offset);
-    else if (storedOffset === undefined) {
+    if (writer.files !== undefined) this.#confirmFiles(storedOffset, writer.files.resent);
+    if (this.#isReset) {
+      // A commit may have followed the check that the reset repeats no row.
+      const writtenEnd = Math.min(writer.files?.writtenEnd ?? 0, restoredEnd);
+      const isRepeating = writtenEnd > this.#offset && !(await this.#isBeyondEnd(writtenEnd));
+      await this.#jumpTo(writer, isRepeating ? writtenEnd : this.#offset);
+    } else if (storedOffset === undefined) {
       // The target has no row of this partition, even if an earlier server at its address had some.
       if (writer.cursor !== undefined) this.#moveTo(writer, this.#startOffset);
       this.#isStored = false;
@@ -370,7 +514,8 @@ export class PartitionCopier {
       this.#warnOfLostTail(storedOffset);
       await this.#jumpTo(writer, this.#offset);
     } else this.#moveTo(writer, storedOffset);
-    if (this.undelivered.dropFrom(this.#offset)) context.onMoved(this);
+    if (this.undelivered.dropFrom(this.#offset) || location !== this.#location) context.onMoved(this);
+    this.#location = location;
     if (
       this.#isReset ||
       this.#storesTargetMax ||
@@ -436,11 +581,10 @@ export class PartitionCopier {
     return pending;
   }
 
-  async #send(writer: PartitionWriter, pending: PendingRecords): Promise<void> {
-    const { hub, status } = this.#context;
-    const { counters } = status;
+  async #send(writer: PartitionWriter, pending: PendingRecords, counters: Tally): Promise<void> {
+    const { hub } = this.#context;
     const turnEndMs = hub.clock.monotonic() + TURN_MS;
-    while (this.#mayContinue && hub.clock.monotonic() < turnEndMs) {
+    while (this.#mayContinue && hub.clock.monotonic() < turnEndMs && !writer.files?.isFull()) {
       const batch = await this.#sender.next(pending, this.#offset);
       const { records, nextOffset } = batch;
       if (records.length === 0) {
@@ -462,14 +606,17 @@ export class PartitionCopier {
     }
   }
 
-  /** Sends the records that are due again, one at a time. */
-  async #resend(writer: PartitionWriter): Promise<void> {
+  /**
+   * Sends the records that are due again, one at a time.
+   * @param uncommitted receives the offsets that were added to files, which stay due until those are committed
+   */
+  async #resend(writer: PartitionWriter, uncommitted?: number[]): Promise<void> {
     const { hub, options, reader, status } = this.#context;
     const { partition, undelivered } = this;
     const turnEndMs = hub.clock.monotonic() + TURN_MS;
-    while (this.#mayContinue && hub.clock.monotonic() < turnEndMs) {
-      const offset = undelivered.nextDue;
-      if (offset === undefined) return;
+    for (const offset of undelivered.firstDue(RESENT_RECORDS_MAX)) {
+      if (!this.#mayContinue || hub.clock.monotonic() >= turnEndMs || writer.files?.isFull()) return;
+      if (!undelivered.isDue(offset)) continue;
       if (this.#context.writer.replacesRows) return this.#jumpTo(writer, offset);
       const pending = await reader.read(partition, offset, 1);
       if (pending === undefined && offset >= partition.logStartOffset)
@@ -480,8 +627,8 @@ export class PartitionCopier {
       else {
         const error = await this.#sender.resend(writer, { records: [record], nextOffset: this.#offset });
         if (error === undefined) {
-          status.redeliver(undelivered.hasDeadLetter(offset));
-          undelivered.finish(offset, 'delivered');
+          if (uncommitted === undefined) this.#redeliver(offset);
+          else uncommitted.push(offset);
           this.#moveTo(writer, this.#offset);
         } else {
           undelivered.add(offset, error.summary);
@@ -490,6 +637,12 @@ export class PartitionCopier {
       }
       await this.#storeUndelivered(writer);
     }
+  }
+
+  #redeliver(offset: number): void {
+    this.#context.status.redeliver(this.undelivered.hasDeadLetter(offset));
+    this.undelivered.finish(offset, 'delivered');
+    this.#context.onMoved(this);
   }
 
   /** The cursor in a target does not show which records were given up, so the hub must not fall behind it. */
@@ -502,7 +655,8 @@ export class PartitionCopier {
     const { hub, options, status } = this.#context;
     const reason = errorText(error, options.target);
     const topic = this.#context.deadLetterTopicOf(this.partition);
-    if (topic !== undefined)
+    const isReported = record.offset < this.#reportedEnd;
+    if (topic !== undefined && !isReported)
       await writeDeadLetter(hub, topic, { sink: options.name, source: this.partition, record, reason });
     if (topic !== undefined && hub.cluster.multiNode === undefined) hub.markFormat?.('sink-dead-letters');
     if (topic === undefined || allowsFeature(hub.cluster, 'sink-dead-letters'))
@@ -512,10 +666,12 @@ export class PartitionCopier {
         this.#context.isAtGivenUpLimit(),
         topic !== undefined,
       );
-    else this.undelivered.forgottenLetterCount++;
+    else if (!isReported) this.undelivered.forgottenLetterCount++;
     await this.#storeUndelivered(writer);
     await this.#jumpTo(writer, record.offset + 1);
     this.#sender.suspects.remove();
+    if (isReported) return;
+    if (writer.files !== undefined) this.#reportedEnd = record.offset + 1;
     status.reject(this.partition, record.offset, { reason, summary: error.summary }, topic);
   }
 

@@ -7,6 +7,7 @@ import type { RecordCursor, RecordRange } from '../../../protocols/port/index.ts
 import { markCommittedOnly } from '../../../protocols/records/committed.ts';
 import { DECODED_HEADERS_MAX, OMITTED_HEADERS } from '../../../protocols/records/decoded-headers.ts';
 import { isPrivateAttribute } from '../../../protocols/records/private-attributes.ts';
+import { freeBuffer } from '../../../storage/base/free-buffer.ts';
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import type { SinkBatch, SinkHeader, SinkRecord } from './writer.ts';
 
@@ -73,6 +74,11 @@ export class PendingRecords {
       nextOffset: records[count]?.offset ?? this.#endOffset,
       byteLength,
     };
+  }
+
+  /** Frees the copy of the range at once, which empties the buffers of its records. */
+  free(): void {
+    freeBuffer(this.#cursor.bytes);
   }
 
   /** Drops the records before the offset. Returns how many of them `where` has excluded. */

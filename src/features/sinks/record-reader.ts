@@ -108,7 +108,12 @@ export class RecordReader {
     const topicJson = JSON.stringify(topic);
     const decoder = this.#options.decodes || this.#where ? await this.#decoderOf(source) : undefined;
     return {
-      select: (cursor) => this.#select(cursor, source),
+      select: (cursor) => {
+        const record = this.#select(cursor, source);
+        if (record !== undefined && this.#writer.files !== undefined)
+          record.arrivalMs = this.#arrivalOf(cursor);
+        return record;
+      },
       decode: decoder && ((record) => this.#decode(decoder, record, partition)),
       toJson:
         valueEncoding &&
@@ -128,6 +133,11 @@ export class RecordReader {
     if (record?.mqttTopic !== undefined && originsOf(record, topic).length > 0)
       return matches(record.mqttTopic) || matches(mqttTopic) ? record : undefined;
     return matches(mqttTopic) ? { ...(record ?? recordOf(cursor)), mqttTopic } : undefined;
+  }
+
+  /** An imported record has no stamp. */
+  #arrivalOf({ arrivalStamp }: RecordCursor): number {
+    return arrivalStamp > 0 ? this.#hub.arrivals.timeOf(arrivalStamp) : this.#hub.clock.now();
   }
 
   #withKeyTopic(record: SinkRecord, cursor: RecordCursor, { topic, partition }: Partition): SinkRecord {

@@ -1,9 +1,11 @@
 // One sink for one period of ownership and one configuration. It runs a copier per partition and stores their cursors.
 // The copiers of a paused sink send nothing, but still account for its positions and undelivered records.
 
+import { allowsFeature, UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type {
   ForwarderName,
   Hub,
+  ParquetTarget,
   Partition,
   SinkDismissal,
   SinkGivenUpRecord,
@@ -30,11 +32,31 @@ import { type CopierContext, PartitionCopier } from './partition-copier.ts';
 import { RecordReader, type RecordServices } from './record-reader.ts';
 import type { SinkStatus } from './sink-status.ts';
 import { initializeCursors, isSource, sourcePartitions } from './sources.ts';
-import type { SinkWriter, WriterContext } from './writer.ts';
+import type { ObjectStore, SinkWriter, WriterContext } from './writer.ts';
 
 /** The services that sinks take from other parts of the program. */
 export interface SinkServices extends RecordServices {
   createWriter(context: WriterContext): Promise<SinkWriter>;
+  /** @param timeoutMs how long the store may make no progress */
+  openStore(target: ParquetTarget, timeoutMs: number): Promise<ObjectStore>;
+}
+
+/** @param table undefined while the cursors are loading */
+export function writerContext(
+  hub: Hub,
+  sink: SinkOptions,
+  services: SinkServices,
+  table: CursorTable | undefined,
+): WriterContext {
+  return {
+    sink,
+    clusterId: hub.cluster.clusterId,
+    clock: hub.clock,
+    log: hub.log,
+    restoredAtMs: hub.settings.restore?.timeMs,
+    hasUsed: (location) => table?.hasUsed(sink.name, location) ?? false,
+    openStore: (target) => services.openStore(target, sink.timeoutMs),
+  };
 }
 
 interface RunningSinkParts {
@@ -50,6 +72,8 @@ interface RunningSinkParts {
 const CURSOR_STORE_MS = 500;
 /** Time for the writes in progress to finish when the sink stops. An aborted write is repeated by the next run. */
 const STOP_GRACE_MS = 1000;
+/** Below the time for which a node waits for a request that it has forwarded. */
+const FLUSH_WAIT_MS = 10_000;
 const GIVEN_UP_RECORDS_MAX = 200_000;
 const NOT_OWNER = 'This node cannot confirm that it still owns the sink.';
 
@@ -79,6 +103,7 @@ export class RunningSink {
   #storeTimer: Timer | undefined;
   #writer: SinkWriter | undefined;
   #starting: Promise<void> | undefined;
+  #flushing: Promise<string | undefined> | undefined;
   #stopListening: (() => void) | undefined;
 
   constructor(parts: RunningSinkParts) {
@@ -131,6 +156,56 @@ export class RunningSink {
       partition,
       offset: cursor.offset,
     }));
+  }
+
+  get waitingCount(): number {
+    return sum([...this.#copiers.values()], ({ copier }) => copier.waitingCount);
+  }
+
+  /** See `SinkAdmin.flush`. */
+  async flush(continues: boolean): Promise<boolean | string> {
+    const { hub, options, status } = this.#parts;
+    if (this.pausedAtMs !== undefined)
+      return `The sink is paused. Run \`polylog sinks resume ${options.name}\` first.`;
+    if (this.#writer === undefined) return status.view.error ?? 'The sink has not started.';
+    if (!continues || this.#flushing === undefined) this.#flushing = this.#flush();
+    const outcome = await withDeadline(hub.clock, FLUSH_WAIT_MS, this.#flushing);
+    return outcome === 'deadline' ? false : (outcome ?? true);
+  }
+
+  /** Resolves with the first failure, because each other partition may take as long to report the same one. */
+  async #flush(): Promise<string | undefined> {
+    const stale = await this.#parts.hub.cluster.multiNode?.dataPlane.refreshOffsets();
+    const unknown = stale?.find((partition) => this.#copiers.has(partition));
+    const { promise, resolve } = Promise.withResolvers<string | undefined>();
+    const flushes = [...this.#copiers.values()].map(async ({ copier }) => {
+      const problem = await copier.flush();
+      if (problem !== undefined) resolve(problem);
+    });
+    void Promise.all(flushes).then(() =>
+      resolve(unknown && `${unknown.topic}-${unknown.partition} has no available leader.`),
+    );
+    return promise;
+  }
+
+  /** See `SinkAdmin.checkReset`. */
+  async checkReset(positions: readonly SinkPosition[]): Promise<string | undefined> {
+    const files = this.#writer?.files;
+    const { target } = this.options;
+    if (files === undefined) return undefined;
+    for (const { partition, offset } of positions) {
+      if (offset >= (this.#copiers.get(partition)?.copier.cursor.offset ?? 0)) continue;
+      const end = await this.#call((signal) => files.writtenEnd(partition, signal)).catch((error: unknown) =>
+        errorText(error, target),
+      );
+      if (typeof end === 'string') return `The sink cannot check whether this would repeat rows: ${end}`;
+      if (offset < end)
+        return (
+          `This would repeat rows, because the files have ${partition.topic}-${partition.partition} up to offset ${end - 1}. ` +
+          'To write the records again, add a sink with another name and url.'
+        );
+    }
+    return undefined;
   }
 
   holds(): SinkHold[] {
@@ -242,12 +317,10 @@ export class RunningSink {
     for (let failures = 1; !this.#stopping.isCancelled; failures++) {
       try {
         await initializeCursors(hub, options, table, counted);
-        const { clock, log, cluster } = hub;
+        if (options.target.kind === 'parquet' && !allowsFeature(hub.cluster, 'sink-files'))
+          throw new Error(`A Parquet sink needs a higher feature level; ${UPGRADE_ADVICE}.`);
         const writer = await services.createWriter({
-          sink: options,
-          clusterId: cluster.clusterId,
-          clock,
-          log,
+          ...writerContext(hub, options, services, table),
           pause: (delayMs) => this.#attempts.pause(delayMs),
         });
         if (this.#stopping.isCancelled) await writer.close();
@@ -342,7 +415,7 @@ export class RunningSink {
 
   async #call<Result>(work: (signal: AbortSignal) => Promise<Result>): Promise<Result> {
     if (!this.isOwner || !this.#parts.table.mayAct(this.options.name)) throw new Error(NOT_OWNER);
-    return this.#aborting.call(this.options.timeoutMs, work);
+    return this.#aborting.call(this.#writer?.files ? undefined : this.options.timeoutMs, work);
   }
 
   #destinationOf(id: string): Destination {

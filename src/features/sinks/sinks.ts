@@ -23,7 +23,7 @@ import { Cancellation } from './cancellation.ts';
 import { type Cursor, CursorTable } from './cursor-table.ts';
 import { deadLetterProblem } from './dead-letters.ts';
 import { errorText } from './error-text.ts';
-import { RunningSink, type SinkServices } from './running-sink.ts';
+import { RunningSink, type SinkServices, writerContext } from './running-sink.ts';
 import { SinkStatus } from './sink-status.ts';
 import { sourcePartitions, unmatchedPatterns } from './sources.ts';
 import { testTarget } from './target-test.ts';
@@ -118,6 +118,7 @@ export class Sinks implements SinkAdmin {
         unmatchedTopics: isWaiting ? [] : unmatchedPatterns(this.#hub, options),
         error: isWaiting ? this.#waitingReason(name) : view.error,
         partitions: (positions ?? sourcePartitions(this.#hub, options)).length,
+        waiting: this.#running.get(name)?.waitingCount ?? 0,
         held: this.holds(name).reduce((held, { records }) => held + records, 0),
         lag: positions?.reduce((lag, position) => lag + lagOf(position), due) ?? null,
       };
@@ -195,9 +196,8 @@ export class Sinks implements SinkAdmin {
     const { options: sink, status } = this.#configured.get(name) ?? {};
     if (sink === undefined) return undefined;
     const [hub, services] = [this.#hub, this.#services];
-    const { clock, log, cluster } = hub;
     try {
-      const writer = await services.createWriter({ sink, clusterId: cluster.clusterId, clock, log });
+      const writer = await services.createWriter(writerContext(hub, sink, services, this.#table));
       const result = await this.#closing
         .call(Math.min(sink.timeoutMs, TEST_TIMEOUT_MAX_MS), (signal) =>
           testTarget({ hub, sink, services, writer, mayRead }, signal),
@@ -213,6 +213,16 @@ export class Sinks implements SinkAdmin {
     } catch (error) {
       return { ok: false, message: errorText(error, sink.target) };
     }
+  }
+
+  async flush(name: string, continues: boolean): Promise<boolean | string> {
+    // A reload may be restarting the sink. Other changes must not wait for the target.
+    const sink = await this.#change(name, async (running) => running);
+    return typeof sink === 'string' ? sink : sink.flush(continues);
+  }
+
+  async checkReset(name: string, positions: readonly SinkPosition[]): Promise<string | undefined> {
+    return this.#running.get(name)?.checkReset(positions);
   }
 
   reset(name: string, positions: readonly SinkPosition[]): Promise<string | undefined> {
@@ -253,7 +263,8 @@ export class Sinks implements SinkAdmin {
       const sink = view.name;
       metrics.add('sink_up', Number(view.state === 'running'), { sink });
       metrics.add('sink_paused', Number(view.state === 'paused'), { sink });
-      metrics.add('sink_lag', view.lag ?? 0, { sink });
+      metrics.add('sink_lag', (view.lag ?? 0) - view.waiting, { sink });
+      metrics.add('sink_waiting_records', view.waiting, { sink });
       metrics.add('sink_held_records', view.held, { sink });
       metrics.add('sink_given_up_records', view.givenUp, { sink });
       metrics.add('sink_failures_total', view.failures, { sink });

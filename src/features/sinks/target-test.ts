@@ -10,6 +10,7 @@ import type {
 import { offsetBefore } from '../../../protocols/records/lag.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { errorText, safeText } from './error-text.ts';
+import { fileWarnings } from './file-warnings.ts';
 import { RecordReader, type RecordServices } from './record-reader.ts';
 import { sourcePartitions } from './sources.ts';
 import { RecordRejected, type SinkRecord, type SinkWriter } from './writer.ts';
@@ -37,7 +38,8 @@ interface Sample {
 /** Throws if the target is unusable whatever the records. */
 export async function testTarget(test: TargetTest, signal: AbortSignal): Promise<SinkTestResult> {
   const { sink, writer } = test;
-  const message = safeText(await writer.test(signal), sink.target);
+  const warnings = writer.files === undefined ? [] : fileWarnings(test.hub, sink, test.mayRead);
+  const message = [safeText(await writer.test(signal), sink.target), ...warnings].join(' ');
   if (writer.preview === undefined) return { ok: true, message };
   const records: SinkTestRecord[] = [];
   for (const { source, record } of await newestRecords(test)) {
@@ -57,10 +59,10 @@ export async function testTarget(test: TargetTest, signal: AbortSignal): Promise
   if (errors.length > 0 && rows.length === 0)
     return { ok: false, message: `The target accepts no row of ${newest}: ${errors.at(-1)}`, records };
   const nulls = Object.keys(rows[0] ?? {}).filter((column) => rows.every((row) => row[column] === null));
-  const hasColumns = sink.target.kind === 'postgres' && sink.target.columns.length > 0;
+  const hasColumns = 'columns' in sink.target && sink.target.columns.length > 0;
   const notes = [
     message,
-    `Tried ${newest} and rolled back; ${errors.length === 0 ? 'none' : errors.length} rejected.`,
+    `Tried ${newest}${writer.files ? '' : ' and rolled back'}; ${errors.length === 0 ? 'none' : errors.length} rejected.`,
     ...(hasColumns && nulls.length > 0 ? [`NULL in every row: ${nulls.join(', ')}.`] : []),
   ];
   return { ok: true, message: notes.join(' '), records };

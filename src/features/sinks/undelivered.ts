@@ -58,8 +58,8 @@ export class Undelivered {
     return this.#letters.size - [...this.#due].filter((offset) => this.#letters.has(offset)).length;
   }
 
-  get nextDue(): number | undefined {
-    return this.#due.values().next().value;
+  firstDue(countMax: number): number[] {
+    return this.#due.values().take(countMax).toArray();
   }
 
   has(offset: number): boolean {

@@ -1,6 +1,12 @@
 // The contract between the sink engine and a writer. The engine owns reading, batching, timeouts, retries and dead
 // letters, so a writer makes one attempt per call.
-import type { Clock, Logger, SinkOptions, SinkTestRecord } from '../../../protocols/port/index.ts';
+import type {
+  Clock,
+  Logger,
+  ParquetTarget,
+  SinkOptions,
+  SinkTestRecord,
+} from '../../../protocols/port/index.ts';
 
 /** The longest pause that a target can ask for. */
 export const PAUSE_MAX_MS = 3_600_000;
@@ -11,8 +17,22 @@ export interface WriterContext {
   readonly clusterId: string;
   readonly clock: Clock;
   readonly log: Logger;
+  /** When the hub was last restored from a backup. */
+  readonly restoredAtMs?: number | undefined;
+  /** Whether the sink has stored a cursor at this {@link FileTarget.location}. */
+  hasUsed(location: string): boolean;
+  openStore(target: ParquetTarget): Promise<ObjectStore>;
   /** Starts no further call for this long, because the target has asked for it. */
   pause?(delayMs: number): void;
+}
+
+/** The part of a backup target (src/backup/targets/target.ts) that a sink uses. Its errors have a `code`. */
+export interface ObjectStore {
+  put(key: string, bytes: Uint8Array, signal: AbortSignal): Promise<void>;
+  get(key: string, range: undefined, signal: AbortSignal): Promise<Buffer>;
+  list(prefix: string, signal: AbortSignal): AsyncIterable<{ readonly key: string }>;
+  delete(key: string, signal: AbortSignal): Promise<void>;
+  close(): Promise<void>;
 }
 
 export interface SourcePartition {
@@ -36,6 +56,8 @@ export interface SinkRecord {
   readonly offset: number;
   /** -1 if the record has no timestamp. */
   readonly timestampMs: number;
+  /** When the hub received the record, if the writer has {@link SinkWriter.files}. */
+  arrivalMs?: number;
   readonly key: Buffer | null;
   /** Null for a tombstone. */
   readonly value: Buffer | null;
@@ -88,11 +110,14 @@ export interface SinkWriter {
   readonly replacesRows?: boolean;
   /** Present if the target stores the cursors. */
   readonly cursors?: TargetCursors;
+  /** Present if the writer collects records into files. Its calls then have no timeout, because its store detects a stall. */
+  readonly files?: FileTarget;
   /**
    * Called before a partition's first write, and again after every failure other than a rejection, because a failed
    * write may have committed. A writer that stores cursors fences all earlier writers of the partition here.
+   * @param isKnown whether the partition's cursor has been stored at {@link FileTarget.location}
    */
-  open(partition: SourcePartition, signal: AbortSignal): Promise<PartitionWriter>;
+  open(partition: SourcePartition, signal: AbortSignal, isKnown?: boolean): Promise<PartitionWriter>;
   /**
    * Checks the address, the credentials and the destination without writing or creating anything.
    * @returns a sentence that says what was verified
@@ -108,6 +133,8 @@ export interface SinkWriter {
 export interface PartitionWriter {
   /** Present if the target stores the cursor, which then takes precedence over the hub's copy. */
   readonly cursor?: TargetCursor;
+  /** If present, {@link write} stores nothing, and only adds the records to these files. */
+  readonly files?: OpenFiles;
   /**
    * Resolves when the target has every record durably. A writer with a {@link cursor} stores `batch.nextOffset` in the
    * same transaction.
@@ -115,6 +142,28 @@ export interface PartitionWriter {
   write(batch: SinkBatch, signal: AbortSignal): Promise<WriteOutcome | undefined>;
   /** Like {@link write}, but rolls back. Required with a {@link cursor}, which cannot take records out of order. */
   rehearse?(batch: SinkBatch, signal: AbortSignal): Promise<WriteOutcome | undefined>;
+}
+
+export interface FileTarget {
+  /** Identifies the directory or prefix. */
+  readonly location: string;
+  /** No row of the partition has this offset or a higher one. Fences nothing. */
+  writtenEnd(partition: SourcePartition, signal: AbortSignal): Promise<number>;
+}
+
+/** A partition's next files. The engine commits or discards them before it writes another partition. */
+export interface OpenFiles {
+  /** As {@link FileTarget.writtenEnd}, when the partition was opened. */
+  readonly writtenEnd: number;
+  /** The latest `resent` that was not empty, when the partition was opened. */
+  readonly resent: readonly number[];
+  isFull(): boolean;
+  /**
+   * Stores the files and the cursor together.
+   * @param resent the given-up records that the files contain
+   */
+  commit(nextOffset: number, resent: readonly number[], signal: AbortSignal): Promise<void>;
+  discard(): void;
 }
 
 export interface TargetCursors {

@@ -1,6 +1,6 @@
 // The programs that load a hub beside its fleet. They run in their own processes, so that they do not delay the devices.
 import { existsSync, readdirSync, statSync } from 'node:fs';
-import { writeFile } from 'node:fs/promises';
+import { appendFile, mkdir, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { COMPRESSED_SEGMENT_BYTES_MAX } from '../../../storage/limits.ts';
 import { Child, run } from '../../helpers/child.ts';
@@ -67,6 +67,18 @@ export class BulkClients {
     this.#filledTopics.add(topic);
     await this.writeInput(dataset);
     await this.kcat('-P', '-t', topic, '-K', '=', '-l', dataset.name);
+  }
+
+  /** Adds a Parquet sink, waits until it has written the topic, and pauses it. */
+  async archive(topic: string): Promise<void> {
+    const home = dirname(this.#hub.dataDirectory);
+    const lake = join(home, 'lake');
+    await mkdir(lake);
+    await appendFile(
+      join(home, 'polylog.toml'),
+      `\n[[sink]]\nname = "lake"\ntopics = ["${topic}"]\nurl = "file://${lake}"\n`,
+    );
+    for (const command of ['reload', 'sinks flush lake', 'sinks pause lake']) await this.polylog(command);
   }
 
   /** Waits until every closed segment has shrunk. Each dataset compresses to less than half. */

@@ -131,6 +131,11 @@ export const BULK_LOADS: readonly BulkLoad[] = [
     prepare: fillTanks,
     work: (clients) => clients.polylog('backup hub.tar'),
   },
+  {
+    name: 'A Parquet sink catches up on a million records',
+    prepare: fillTanks,
+    work: (clients) => clients.archive('tanks'),
+  },
   maintenance(
     '2 million records are compressed',
     'compressed',

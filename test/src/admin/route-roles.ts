@@ -13,7 +13,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
   operator: `countCommandRecipients setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteQueue alterQueueSettings redriveQueue dismissQueueGivenUp redriveSink dismissSinkGivenUp
     dismissQueueRecords redriveQueueRecords redriveSinkRecords dismissSinkRecords dismissMqttBridgeLosses pauseSink resumeSink
-    deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession cancelMqttDeviceMessages clearRetainedMessages testSink resetMqttBridge resetSink releaseSink deleteSink cancelDelayedMessage`,
+    deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession cancelMqttDeviceMessages clearRetainedMessages testSink flushSink resetMqttBridge resetSink releaseSink deleteSink cancelDelayedMessage`,
   admin: `createBackup createRestorePoint acceptClock checkConfig reloadConfig listUsers createUser getUser alterUser previewUserDeletion deleteUser listTokens createToken
     deleteToken listAccessRules addAccessRules deleteAccessRule testAccess listQuotas setQuota deleteQuota
     listDeviceLogins getDeviceLoginSettings addDevices checkDevicePasswords changeDevicePasswords markDevices removeDevices unblockDevices readmitDevices

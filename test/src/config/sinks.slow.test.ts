@@ -18,6 +18,8 @@ it.each([
   ],
   ['https://a.invalid/token?key=1', '', { kind: 'http', displayUrl: 'https://a.invalid', tls: {} }],
   ['http://a.invalid', 'reject_statuses = [409]', { rejectStatuses: [409] }],
+  ['file:///mnt/lake/', '', { kind: 'parquet', displayUrl: 'file:///mnt/lake', columns: [] }],
+  ['file:///lake', 'columns = [{ name = "at", from = "time" }]', { columns: [{ type: 'timestamp' }] }],
 ])('resolves %s', (url, extra, target) => {
   expect(validConfig(sink(url, extra)).broker.sinks).toMatchObject([{ target }]);
 });
@@ -29,7 +31,7 @@ it.each([
   [sink('postgres://u:1/hidden@a.invalid/db', 'table = "t"'), 'must be a postgres, kafka'],
   [sink('http://u:%hidden@a.invalid'), 'must be a postgres, kafka'],
   [sink('postgres://a.invalid/db'), 'name the table'],
-  [sink('kafka://a.invalid', 'decode = true'), 'applies only to postgres and http sinks'],
+  [sink('kafka://a.invalid', 'decode = true'), 'does not apply to kafka sinks'],
   [sink(HTTP, 'reject_statuses = [200]'), '400'],
   [sink('http:///hidden'), 'must be a postgres, kafka'],
   [sink(HTTP, 'table = "t"'), 'applies only to postgres sinks'],
@@ -42,6 +44,22 @@ it.each([
   [
     sink('postgres://a.invalid/db', 'table = "t"\nwhere = "a"\nupsert = ["key"]'),
     'cannot be used with upsert',
+  ],
+  [sink(HTTP, 'linger = "2m"'), 'must be at most 1m'],
+  [sink(HTTP, 'region = "a"'), 'applies only to parquet sinks'],
+  [sink('s3://id:hidden@bucket/a'), 'must be a postgres, kafka'],
+  [sink('s3://bucket/a', 'region = "a"\nsecret_access_key = "hidden"'), 'needs explicit keys'],
+  [sink('file:///lake', 'session_token = "hidden"'), 'applies only to an s3:// URL'],
+  [sink('file:///lake', 'upsert = ["key"]'), 'applies only to postgres sinks'],
+  [sink('file:///lake', 'columns = [{ name = "Date", from = "time" }]'), 'cannot name a column "Date"'],
+  [sink('file:///lake', 'columns = [{ name = "a", from = "value.a" }]'), 'has no type for "a"'],
+  [
+    sink('file:///lake', 'columns = [{ name = "a", from = "key" }, { name = "A", from = "key" }]'),
+    'readers ignore case',
+  ],
+  [
+    sink('file:///lake/', '[[sink]]\nname = "b"\ntopics = ["b"]\nurl = "file:///lake/b"'),
+    'overlaps that of sink "out"',
   ],
   [sink(HTTP, '', '["a*b"]'), 'cannot be copied'],
   [sink(HTTP, '', '["__sink_cursors"]'), 'the topic is internal'],

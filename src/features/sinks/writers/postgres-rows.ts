@@ -2,13 +2,11 @@
 // only on the configuration and the table. PostgreSQL itself extracts and converts JSON fields, except for times.
 import pg from 'pg';
 import type { ColumnSource, PostgresTarget } from '../../../../protocols/port/index.ts';
-import { SCHEMA_ATTRIBUTE } from '../../../../protocols/records/schema-attribute.ts';
 import { timeZoneOf } from '../../../../storage/base/time-zone.ts';
 import { RecordRejected, type SinkRecord, type SourcePartition } from '../writer.ts';
 import { prepareTime, type TimeKind, timeKindOf, timeSql, timeText } from './postgres-dates.ts';
 import {
   encodeArray,
-  headersJson,
   isJsonb,
   isText,
   type Jsonb,
@@ -17,13 +15,24 @@ import {
   type Value,
   type ValueType,
 } from './postgres-values.ts';
+import {
+  fieldOf,
+  headerOf,
+  headersOf,
+  levelOf,
+  type ReadBytes,
+  readKey,
+  readValue,
+  rejection,
+  timeOf,
+  wrongForm,
+} from './record-parts.ts';
 
 const INTEGER_TYPE = /^(?:smallint|integer|bigint)$/;
 /** Many encoders write 21 as 21.0, which an integer type refuses as text. A cast from `numeric` would round 21.5. */
 const WHOLE_NUMBER = '^ *[+-]?[0-9]+[.]0+ *$';
 
 type Layout = Pick<PostgresTarget, 'columns' | 'upsert' | 'rowsFrom' | 'timeZone'>;
-type ReadBytes = (record: SinkRecord) => Buffer | null;
 
 /** A part of every record, sent as one array. */
 interface Input {
@@ -42,16 +51,9 @@ const FIELDS = {
   topic: { type: 'text', read: (_record, { topic }) => topic },
   partition: { type: 'int8', read: (_record, { partition }) => partition },
   offset: { type: 'int8', read: ({ offset }) => offset },
-  time: {
-    type: 'timestamptz',
-    read: ({ timestampMs }) => (timestampMs >= 0 && Number.isSafeInteger(timestampMs) ? timestampMs : null),
-  },
+  time: { type: 'timestamptz', read: timeOf },
   mqtt_topic: { type: 'text', read: ({ mqttTopic }) => mqttTopic ?? null },
-  headers: {
-    type: 'jsonb',
-    read: ({ headers, attributes }) =>
-      headersJson([...headers, ...attributes.filter(({ name }) => name !== 'mqtt.topic')]),
-  },
+  headers: { type: 'jsonb', read: headersOf },
 } as const satisfies Record<string, Input>;
 
 export const DEFAULT_COLUMNS = {
@@ -68,8 +70,6 @@ export const DEFAULT_COLUMNS = {
   value_text: 'text',
 } as const;
 
-const readValue: ReadBytes = ({ value, decoded }) => decoded?.value ?? value;
-const readKey: ReadBytes = ({ key, decoded }) => decoded?.key ?? key;
 /** A value that is not JSON keeps its bytes. */
 const readUnescapedValue: ReadBytes = (record) => {
   const value = readValue(record);
@@ -203,16 +203,14 @@ export class RowSource {
   #expression(source: ColumnSource, type: ColumnType): string {
     switch (source.part) {
       case 'level': {
-        const read = ({ mqttTopic }: SinkRecord): string | null =>
-          mqttTopic?.split('/')[source.level - 1] ?? null;
+        const read = (record: SinkRecord) => levelOf(record, source.level);
         return (
           (type.isArray ? undefined : this.#times(type, read)) ??
           fromText(this.#input(`level ${source.level}`, { type: 'text', read }), type)
         );
       }
       case 'header': {
-        const read = ({ headers, attributes }: SinkRecord): Buffer | null =>
-          [...headers, ...attributes].findLast(({ name }) => name === source.name)?.value ?? null;
+        const read = (record: SinkRecord) => headerOf(record, source.name);
         return this.#fromBytes(`header ${source.name}`, read, type);
       }
       case 'key':
@@ -303,7 +301,8 @@ export class RowSource {
     if (source === null) return undefined;
     if (this.#lastJson?.source === source) return this.#lastJson.json;
     const json = toJsonb(source);
-    if (json === undefined) throw wrongForm(record, part, source, 'jsonb');
+    if (json === undefined)
+      throw wrongForm(record, part, source, 'JSON that jsonb can hold', part === 'value' || part === 'key');
     this.#lastJson = { source, json };
     return json;
   }
@@ -344,47 +343,8 @@ function timePreparer(
 
 function checkedText(record: SinkRecord, part: string, bytes: Buffer | null): Buffer | null {
   if (bytes === null || isText(bytes)) return bytes;
-  throw wrongForm(record, part, bytes, 'text');
-}
-
-const FORM_NAMES = { text: 'UTF-8 text without NUL', jsonb: 'JSON that jsonb can hold' };
-
-function wrongForm(
-  record: SinkRecord,
-  part: string,
-  bytes: Buffer,
-  type: keyof typeof FORM_NAMES,
-): RecordRejected {
   // A whole key is never decoded.
-  const isDecodable = part === 'value' || (part === 'key' && type === 'jsonb');
-  if (isDecodable && record.decoded === undefined && hasSchemaId(record, part, bytes))
-    return rejection(record, `${part} has a schema ID and is not ${FORM_NAMES[type]}; set decode = true`);
-  return rejection(record, `${part} is not ${FORM_NAMES[type]}`);
-}
-
-/** The ID is in a header, or in a prefix of Confluent's wire format: byte 0 and a positive i32, or byte 1 and a GUID. */
-function hasSchemaId({ headers, attributes }: SinkRecord, part: string, bytes: Buffer): boolean {
-  const header = part === 'value' ? SCHEMA_ATTRIBUTE : '__key_schema_id';
-  if ([...headers, ...attributes].some(({ name, value }) => name === header && value !== null)) return true;
-  return bytes[0] === 0
-    ? bytes.length >= 5 && bytes.readInt32BE(1) > 0
-    : bytes[0] === 1 && bytes.length >= 17;
-}
-
-function rejection({ offset }: SinkRecord, problem: string): RecordRejected {
-  return new RecordRejected(`The ${problem}.`, offset, `the ${problem}`);
-}
-
-/** Like PostgreSQL's `#>`, in which a negative index counts from the end of an array. */
-function fieldOf(json: unknown, path: readonly string[]): unknown {
-  let found = json;
-  for (const step of path) {
-    if (Array.isArray(found)) found = /^-?\d+$/.test(step) ? found.at(Number(step)) : undefined;
-    else if (typeof found === 'object' && found !== null && Object.hasOwn(found, step))
-      found = Reflect.get(found, step);
-    else return undefined;
-  }
-  return found;
+  throw wrongForm(record, part, bytes, 'UTF-8 text without NUL', part === 'value');
 }
 
 function pathSql(path: readonly string[]): string {

@@ -50,6 +50,10 @@ export const sinksArea: Area = {
       valid: [`${PATH}/hook:resume`],
       invalid: [rejected(`${PATH}/none:resume`, 404, 'not_found', 'sink')],
     },
+    [`POST ${PATH}/{sink}:flush`]: {
+      valid: [`${PATH}/hook:flush`, `${PATH}/hook:flush?wait=again`],
+      invalid: [rejected(`${PATH}/none:flush`, 404, 'not_found', 'sink')],
+    },
     [`POST ${PATH}/{sink}:redrive`]: {
       valid: [`${PATH}/hook:redrive`, `${PATH}/hook:redrive?limit=1`],
       invalid: [rejected(`${PATH}/none:redrive`, 404, 'not_found', 'sink')],

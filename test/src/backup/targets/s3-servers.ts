@@ -41,6 +41,7 @@ export async function startMockS3(isVersioned = false) {
         response.setHeader('x-amz-delete-marker', 'true');
       }
     } else if (request.method === 'GET') {
+      if (request.headers.range === undefined) return response.end(bytes);
       const [start, last] = request.headers.range!.match(/\d+/g)!.map(Number);
       response.setHeader(
         'content-range',

@@ -232,9 +232,10 @@ it('counts the oldest record as lost at the limit', () => {
   const undelivered = new Undelivered([[0, 49_998, 1, 'bad']], 0);
   undelivered.redrive(1);
   undelivered.add(49_999, 'bad');
-  expect(undelivered).toMatchObject({ size: 50_000, lostCount: 0, nextDue: 0 });
+  expect(undelivered).toMatchObject({ size: 50_000, lostCount: 0 });
+  expect(undelivered.firstDue(2)).toEqual([0]);
   undelivered.add(50_000, 'bad');
-  expect(undelivered).toMatchObject({ size: 50_000, lostCount: 1, nextDue: undefined });
+  expect(undelivered).toMatchObject({ size: 50_000, lostCount: 1, dueCount: 0 });
 });
 
 it.each([

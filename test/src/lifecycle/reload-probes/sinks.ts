@@ -86,6 +86,14 @@ const POSTGRES = {
   'sink.*.columns.*.from': 'offset',
 };
 
+const parquet = ({ target }: SinkOptions) => (target.kind === 'parquet' ? target : expect.unreachable());
+const S3 = {
+  'sink.*.url': 's3://lake/hub',
+  'sink.*.endpoint': sinkEndpoint.url,
+  'sink.*.access_key_id': 'id',
+  'sink.*.secret_access_key': 'secret',
+};
+
 export const SINK_PROBES: Probes = {
   'sink.*.url': sends([`${sinkEndpoint.url}/a`, `${sinkEndpoint.url}/b`], ['/a', '/b'], ({ path }) => path),
   'sink.*.user': sends(['ann', 'bob'], ['ann:first', 'bob:first'], credentialsOf, LOGIN),
@@ -136,6 +144,23 @@ export const SINK_PROBES: Probes = {
     (sink) => kafka(sink).mechanism,
     KAFKA,
   ),
+
+  'sink.*.endpoint': restartsWith(
+    [`${sinkEndpoint.url}/a`, `${sinkEndpoint.url}/b`],
+    (sink) => parquet(sink).endpoint,
+    S3,
+  ),
+  'sink.*.addressing': restartsWith([undefined, 'path'], (sink) => parquet(sink).addressing, S3),
+  'sink.*.old_versions': restartsWith(['keep', 'delete'], (sink) => parquet(sink).oldVersions, S3),
+  'sink.*.region': restartsWith(['a', 'b'], (sink) => parquet(sink).region, S3),
+  'sink.*.access_key_id': restartsWith(['a', 'b'], (sink) => parquet(sink).accessKeyId, S3),
+  'sink.*.secret_access_key': restartsWith(['a', 'b'], (sink) => parquet(sink).secretAccessKey, S3),
+  'sink.*.session_token': restartsWith(['a', 'b'], (sink) => parquet(sink).sessionToken, S3),
+  'sink.*.columns.*.type': restartsWith(['int64', 'double'], (sink) => parquet(sink).columns[0]?.type, {
+    ...S3,
+    'sink.*.columns.*.name': 'a',
+    'sink.*.columns.*.from': 'offset',
+  }),
 
   'sink.*.table': restartsWith(['a', 'b'], (sink) => postgres(sink).table, POSTGRES),
   'sink.*.upsert': restartsWith([undefined, ['a']], (sink) => postgres(sink).upsert, POSTGRES, [[], ['a']]),

@@ -1,0 +1,135 @@
+// The Parquet writer, which stores each record exactly once in a directory or in S3. See README.md.
+import { hash } from 'node:crypto';
+import type { ParquetTarget, SinkTestRecord } from '../../../../../protocols/port/index.ts';
+import { DATE_MS_MAX } from '../../../../../storage/base/time-text.ts';
+import {
+  type FileTarget,
+  type ObjectStore,
+  type PartitionWriter,
+  type SinkBatch,
+  type SinkRecord,
+  type SinkWriter,
+  type SourcePartition,
+  TargetOutage,
+  type WriterContext,
+} from '../../writer.ts';
+import { Archive } from './archive.ts';
+import type { Cell } from './cells.ts';
+import { type FileType, fileColumnsOf } from './columns.ts';
+import { Encoder } from './encoder.ts';
+import { Journal, type Position } from './journal.ts';
+import { Rows } from './rows.ts';
+
+const PREVIEW_ROWS_MAX = 10;
+const PREVIEW_LENGTH_MAX = 200;
+const NO_POSITION = { offset: null, writtenEnd: 0, resent: [] };
+
+export class ParquetWriter implements SinkWriter {
+  /** Packing a batch takes the main thread, so it is kept below a millisecond. */
+  readonly batchRecordsMax = 1000;
+  readonly usesKeyFields: boolean;
+  readonly usesMqttTopic = true;
+  readonly files: FileTarget;
+  readonly #context: WriterContext;
+  readonly #target: ParquetTarget;
+  readonly #archive: Archive;
+  readonly #encoder: Encoder;
+
+  constructor(context: WriterContext, target: ParquetTarget, store: ObjectStore) {
+    this.#context = context;
+    this.#target = target;
+    this.#archive = new Archive(context, target, store);
+    this.#encoder = new Encoder(target);
+    this.usesKeyFields = target.columns.some(({ from }) => from.part === 'key' && from.path.length > 0);
+    this.files = {
+      location: hash('sha256', `${target.endpoint ?? ''} ${target.url}`).slice(0, 12),
+      writtenEnd: async (source, signal) =>
+        (await new Journal(this.#archive, source).read(signal))?.position.writtenEnd ?? 0,
+    };
+  }
+
+  async open(source: SourcePartition, signal: AbortSignal, isKnown = false): Promise<PartitionWriter> {
+    const [archive, encoder] = [this.#archive, this.#encoder];
+    const { restoredAtMs = 0 } = this.#context;
+    await archive.claim(isKnown || this.#context.hasUsed(this.files.location), signal);
+    const journal = new Journal(archive, source);
+    const last = await journal.read(signal);
+    if (isKnown && last === undefined)
+      throw archive.missing(`the position of ${source.topic}-${source.partition}`);
+    if (isKnown && last!.position.restoredAtMs > restoredAtMs)
+      throw new TargetOutage(
+        `A restored copy of this hub has taken over ${archive.url}. Stop one of the two, or give this sink another url.`,
+      );
+    let position: Position = { ...(last?.position ?? NO_POSITION), restoredAtMs };
+    await journal.takeOver(last, position, signal);
+
+    let addedEnd = 0;
+    const add = async ({ records }: SinkBatch, isRehearsal: boolean) => {
+      const isEmpty = (await encoder.add(records, source, isRehearsal)) === 0;
+      if (!isEmpty && !isRehearsal) addedEnd = Math.max(addedEnd, records.at(-1)!.offset + 1);
+      return { isEmpty };
+    };
+    const commit = async (offset: number, resent: readonly number[], signal: AbortSignal): Promise<void> => {
+      const next: Position = {
+        offset,
+        // The cursor moves back only if the log has lost its tail, whose offsets may then be used again.
+        writtenEnd: Math.min(offset, Math.max(position.writtenEnd, addedEnd)),
+        resent: resent.length > 0 ? resent : position.resent.filter((each) => each < offset),
+        restoredAtMs,
+      };
+      addedEnd = 0;
+      await journal.commit(next, await encoder.finish(), signal);
+      position = next;
+    };
+    return {
+      cursor: { offset: position.offset ?? undefined, store: (offset, signal) => commit(offset, [], signal) },
+      write: (batch) => add(batch, false),
+      rehearse: (batch) => add(batch, true),
+      files: {
+        writtenEnd: position.writtenEnd,
+        resent: position.resent,
+        isFull: () => encoder.isFull,
+        commit,
+        discard: () => encoder.discard(),
+      },
+    };
+  }
+
+  async test(signal: AbortSignal): Promise<string> {
+    const isClaimed = await this.#archive.test(this.#context.hasUsed(this.files.location), signal);
+    return `${this.#archive.url} is writable, and ${isClaimed ? 'belongs to this sink' : 'no other sink uses it'}.`;
+  }
+
+  async preview(source: SourcePartition, record: SinkRecord): Promise<SinkTestRecord['rows']> {
+    const columns = fileColumnsOf(this.#target);
+    const rows: SinkTestRecord['rows'] = [];
+    new Rows(this.#target).forEach(
+      record,
+      source,
+      (row) => {
+        rows.push(Object.fromEntries(columns.map(({ name, type }, at) => [name, previewOf(row[at]!, type)])));
+      },
+      PREVIEW_ROWS_MAX,
+    );
+    return rows;
+  }
+
+  close(): Promise<void> {
+    this.#encoder.close();
+    return this.#archive.store.close();
+  }
+}
+
+function previewOf(cell: Cell, type: FileType): string | null {
+  if (cell === null) return null;
+  if (cell instanceof Uint8Array) {
+    const bytes = Buffer.from(cell.subarray(0, 4 * PREVIEW_LENGTH_MAX));
+    return (type === 'binary' ? `\\x${bytes.toString('hex')}` : bytes.toString()).slice(
+      0,
+      PREVIEW_LENGTH_MAX,
+    );
+  }
+  const timeMs = Number(cell) / (type === 'timestamp' ? 1000 : 1);
+  const isTime = type.startsWith('timestamp') && Math.abs(timeMs) <= DATE_MS_MAX;
+  return isTime ? new Date(timeMs).toISOString() : String(cell).slice(0, PREVIEW_LENGTH_MAX);
+}

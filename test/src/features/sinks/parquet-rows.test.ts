@@ -1,0 +1,201 @@
+// Records become Parquet files, which another implementation reads back.
+import { expect, it } from 'vitest';
+import { DayFiles } from '../../../../src/features/sinks/writers/parquet/day-files.ts';
+import { pack, unpack } from '../../../../src/features/sinks/writers/parquet/packed-records.ts';
+import { parquetRows } from '../../../helpers/parquet-files.ts';
+import { readSink, SOURCE, sinkRecord, TIME_MS } from '../../../helpers/sink-writer.ts';
+
+const DAY_MS = 86_400_000;
+
+function filesFor(keys: object) {
+  const { config, issues } = readSink({ url: 'file:///lake', ...keys });
+  expect(issues).toBeUndefined();
+  const files = new DayFiles(config!.broker.sinks![0]!.target);
+  const add = (records) => {
+    const packed = pack(records);
+    return files.add(unpack(packed), SOURCE, packed.bytes.length, false);
+  };
+  return { files, add };
+}
+
+async function encode(keys: object, ...records) {
+  const { files, add } = filesFor(keys);
+  add(records);
+  const days = files
+    .finish()
+    .map(async ({ day, bytes }) => (await parquetRows(bytes)).map((row) => ({ day, ...row })));
+  return (await Promise.all(days)).flat();
+}
+
+const cell = async (type: string, json: string, keys = {}) =>
+  (
+    await encode({ columns: [{ name: 'v', from: 'value.v', type }], ...keys }, sinkRecord(0, `{"v":${json}}`))
+  )[0].v;
+
+it('keeps every byte of a record in the default columns', async () => {
+  const binary = Buffer.from([0xff, 0]);
+  const header = (name, value) => ({ name, value: Buffer.from(value) });
+  const rows = await encode(
+    {},
+    sinkRecord(0, ' {"n": 12345678901234567890.10, "s": "\\u00e9"}', {
+      key: Buffer.from('é'),
+      mqttTopic: 'a/b',
+      headers: [header('h', binary)],
+      attributes: [header('mqtt.topic', 'a/b'), header('mqtt.qos', '1')],
+    }),
+    sinkRecord(1, binary, { key: binary }),
+    sinkRecord(2, 'online'),
+    sinkRecord(3, '"\\ud800"'),
+    sinkRecord(4, '', { key: Buffer.alloc(0) }),
+    sinkRecord(5, null),
+    sinkRecord(6, binary, { decoded: { value: Buffer.from('{"a":1}') } }),
+  );
+  const bytes = (text) => new Uint8Array(Buffer.from(text));
+  expect(rows[0]).toEqual({
+    day: '2026-01-02',
+    topic: 'plant',
+    partition: 0n,
+    offset: 0n,
+    time: new Date(TIME_MS),
+    key: 'é',
+    key_bytes: null,
+    mqtt_topic: 'a/b',
+    headers: '[{"name":"h","value":"/wA=","encoding":"base64"},{"name":"mqtt.qos","value":"1"}]',
+    value: ' {"n": 12345678901234567890.10, "s": "\\u00e9"}',
+    value_bytes: null,
+    value_text: null,
+  });
+  expect(
+    rows.slice(1).map((row) => [row.key, row.key_bytes, row.value, row.value_bytes, row.value_text]),
+  ).toEqual([
+    [null, bytes(binary), null, bytes(binary), null],
+    [null, null, null, bytes('online'), 'online'],
+    [null, null, null, bytes('"\\ud800"'), '"\\ud800"'],
+    ['', null, null, bytes(''), ''],
+    [null, null, null, null, null],
+    [null, null, '{"a":1}', null, null],
+  ]);
+});
+
+it('files an implausible time under the day of arrival, and keeps its value', async () => {
+  const times = [Date.UTC(2000, 0, 1), Date.UTC(2000, 0, 1) - 1, TIME_MS + DAY_MS, TIME_MS + DAY_MS + 1, -1];
+  const rows = await encode(
+    {},
+    ...times.map((timestampMs, offset) => sinkRecord(offset, '1', { timestampMs, arrivalMs: TIME_MS })),
+  );
+  expect(
+    rows.sort((a, b) => Number(a.offset - b.offset)).map(({ day, time }) => [day, time?.getTime()]),
+  ).toEqual([
+    ['2000-01-01', times[0]],
+    ['2026-01-02', times[1]],
+    ['2026-01-03', times[2]],
+    ['2026-01-02', times[3]],
+    ['2026-01-02', undefined],
+  ]);
+});
+
+it.each([
+  ['int64', '9223372036854775807', 2n ** 63n - 1n],
+  ['int64', '"-9223372036854775808"', -(2n ** 63n)],
+  ['int64', '21.0', 21n],
+  ['int64', '1.5e3', 1500n],
+  ['int64', '-0', 0n],
+  ['int64', 'null', null],
+  ['double', '21.299999999999997', 21.299999999999997],
+  ['double', '"21.5"', 21.5],
+  ['double', '0', 0],
+  ['double', '6.02e23', 6.02e23],
+  ['double', '"NaN"', Number.NaN],
+  ['boolean', 'false', false],
+  ['boolean', '1', true],
+  ['string', '12345678901234567890', '12345678901234567890'],
+  ['string', '{"id": [9007199254740993]}', '{"id":[9007199254740993]}'],
+  ['string', '"\\u0000😀"', '\0😀'],
+  ['timestamp', '"2027-01-08T10:00:00+01:00"', new Date('2027-01-08T09:00:00Z')],
+  ['timestamp', '1799400000.5', new Date(1_799_400_000_500)],
+  ['timestamp', '1799400000500000000', new Date(1_799_400_000_500)],
+])('stores in a column of %s the value %s', async (type, json, expected) => {
+  expect(await cell(type, json)).toEqual(expected);
+});
+
+it.each([
+  ['int64', '21.5'],
+  ['int64', '1.0000000000000000001'],
+  ['int64', '9223372036854775808'],
+  ['int64', '1e-999'],
+  ['int64', '1e999999999'],
+  ['int64', '""'],
+  ['int64', 'true'],
+  ['double', '9007199254740993'],
+  ['double', '1e999'],
+  ['double', '1e-999'],
+  ['double', '"0x10"'],
+  ['double', '[1]'],
+  ['boolean', '2'],
+  ['string', '"\\ud800"'],
+  ['timestamp', '12345'],
+  ['timestamp', '"2027-02-30T00:00:00Z"'],
+])('rejects for a column of %s the value %s', async (type, json) => {
+  const summary = `a value does not fit the ${type} column "v"`;
+  await expect(cell(type, json)).rejects.toMatchObject({ code: 'rejected', offset: 0, summary });
+});
+
+it('reads a time without a zone in time_zone', async () => {
+  const time = await cell('timestamp', '"2027-01-08 10:00"', { time_zone: 'Asia/Tokyo' });
+  expect(time).toEqual(new Date('2027-01-08T01:00:00Z'));
+});
+
+it('makes a row of each element, with the other parts of its record', async () => {
+  const columns = [
+    { name: 'at', from: 'time' },
+    { name: 'device', from: 'level.2', type: 'int64' },
+    { name: 'unit', from: 'header.unit' },
+    { name: 'site', from: 'key.site', type: 'string' },
+    { name: 'last.one', from: 'value.all.-1', type: 'int64' },
+    { name: 'c', from: 'value.list.c', type: 'double' },
+  ];
+  const record = sinkRecord(0, '{"all":[1,2],"list":[{"c":21},{}]}', {
+    key: Buffer.from('{"site":"lyon"}'),
+    mqttTopic: 'plant/7',
+    headers: [{ name: 'unit', value: Buffer.from('C') }],
+  });
+  const shared = {
+    day: '2026-01-02',
+    at: new Date(TIME_MS),
+    device: 7n,
+    unit: 'C',
+    site: 'lyon',
+    'last.one': 2n,
+  };
+  expect(await encode({ columns, rows_from: 'value.list' }, record, sinkRecord(1, null))).toEqual([
+    { ...shared, c: 21 },
+    { ...shared, c: null },
+  ]);
+  const rows = await encode({ rows_from: 'value' }, sinkRecord(0, '[9007199254740993, "a", null]'));
+  expect(rows.map(({ value }) => value)).toEqual(['9007199254740993', '"a"', 'null']);
+});
+
+it.each([
+  ['{}', 'no array at rows_from'],
+  ['broken', 'is not JSON'],
+  [`{"list":${'['.repeat(5000)}${']'.repeat(5000)}}`, 'too many JSON values or levels'],
+  [`{"text":"${'x'.repeat(100_000)}","list":[${Array(1000).fill(0)}]}`, 'exceed 16 MiB'],
+])('adds no row of a batch with bad record %#', (value, message) => {
+  const columns = [{ name: 'text', from: 'value.text', type: 'string' }];
+  const { files, add } = filesFor({ columns, rows_from: 'value.list' });
+  expect(() => add([sinkRecord(0, '{"list":[1]}'), sinkRecord(1, value)])).toThrow(message);
+  expect(files.finish()).toEqual([]);
+});
+
+it('is full when records scatter over many days', () => {
+  const { files, add } = filesFor({});
+  const scattered = (start, count) =>
+    Array.from({ length: count }, (_, at) =>
+      sinkRecord(at, '1', { timestampMs: TIME_MS - (start + at) * DAY_MS }),
+    );
+  expect(() => add(scattered(0, 1000))).toThrow(expect.objectContaining({ offset: undefined }));
+  add(scattered(0, 300));
+  expect(files.isFull).toBe(false);
+  add(scattered(300, 300));
+  expect(files.isFull).toBe(true);
+});

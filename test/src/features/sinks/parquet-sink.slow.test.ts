@@ -1,0 +1,251 @@
+// The engine and the Parquet writer on one hub. Each case has its own topic, sink and directory.
+import {
+  chmodSync,
+  chownSync,
+  globSync,
+  mkdirSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  statSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import { DirectoryTarget } from '../../../../src/backup/targets/directory.ts';
+import { SkippingClock } from '../../../helpers/clocks.ts';
+import { startHub, type TestHub } from '../../../helpers/hub.ts';
+import { temporaryDirectory } from '../../../helpers/hub-process.ts';
+import { filesOf, rowsOf } from '../../../helpers/parquet-files.ts';
+import { eventually } from '../../../helpers/wait.ts';
+import { startLink, startMockS3 } from '../../backup/targets/s3-servers.ts';
+import { captureCommand } from '../../cli/run-command.ts';
+import { publish, reloadSinks, untilView, viewOf } from './sink-hub.ts';
+
+vi.setConfig({ testTimeout: 60_000 });
+
+const STATE_TOML = '[topics]\nstate_partitions = 1\n';
+const NUMBERS =
+  'columns = [{ name = "offset", from = "offset" }, { name = "n", from = "value", type = "int64" }]';
+const directory = temporaryDirectory();
+const clock = new SkippingClock();
+let node: TestHub;
+
+beforeAll(async () => {
+  node = await startHub(directory.path, STATE_TOML, { clock });
+});
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await reloadSinks(node.broker, '');
+});
+afterAll(async () => {
+  await node.stop();
+  directory.remove();
+});
+
+const lakeOf = (name: string) => join(directory.path, `lake-${name}`);
+const tomlOf = (name: string, extra = '', url = `file://${lakeOf(name)}`, topic = name) =>
+  `[[sink]]\nname = "${name}"\ntopics = ["${topic}"]\nurl = "${url}"\nretry_delay_max = "50ms"\n${extra}\n`;
+
+async function run(name: string, extra = '', url?: string, topic?: string): Promise<void> {
+  mkdirSync(lakeOf(name), { recursive: true });
+  await reloadSinks(node.broker, tomlOf(name, extra, url, topic));
+}
+
+async function command(line: string, { adminUrl } = node) {
+  const { out, err } = await captureCommand(line, '', { environment: { POLYLOG_ADMIN: adminUrl } });
+  return out + err;
+}
+
+const write = (topic: string, ...values: string[]) => publish(node.broker.hub, topic, values);
+const until = (name: string, expected: object) => untilView(node.broker, name, expected);
+const untilError = (name: string, text: string) => until(name, { error: expect.stringContaining(text) });
+const flush = async (name: string) => expect(await command(`sinks flush ${name}`)).toContain('are stored');
+const numbersOf = async (name: string) => (await rowsOf(lakeOf(name), name)).map(({ n }) => Number(n));
+
+/** Fails the puts of matching keys, before or after they take effect. */
+function failPuts(pattern: RegExp, when: 'before' | 'after') {
+  const { put } = DirectoryTarget.prototype;
+  return vi.spyOn(DirectoryTarget.prototype, 'put').mockImplementation(async function (key, ...rest) {
+    if (when === 'after' || !pattern.test(key)) await put.call(this, key, ...rest);
+    if (pattern.test(key)) throw new Error('the disk is full');
+  });
+}
+
+it('writes a file 15 minutes after its first record arrived, without a problem meanwhile', async () => {
+  await write('timed', '1', '2');
+  await run('timed', NUMBERS);
+  await until('timed', { state: 'running', lag: 2, waiting: 2 });
+  expect(await command('status')).not.toContain('sink "timed"');
+  expect(await command('sinks list')).toContain('Records that wait for the next file: 2.');
+  const metrics = await (await fetch(`${node.adminUrl}/metrics`)).text();
+  expect(metrics).toMatch(/sink_lag\{sink="timed"\} 0\n.*sink_waiting_records\{sink="timed"\} 2\n/s);
+
+  clock.skip(14 * 60_000);
+  await reloadSinks(node.broker, '');
+  await run('timed', NUMBERS);
+  await write('timed', '3');
+  await until('timed', { waiting: 3, written: 0 });
+  clock.skip(60_000);
+  await until('timed', { written: 3, lag: 0, waiting: 0 });
+  expect(filesOf(lakeOf('timed'), 'timed')).toEqual([
+    expect.stringMatching(/^timed\/date=\d{4}-\d\d-\d\d\/0-/),
+  ]);
+  expect(await numbersOf('timed')).toEqual([1, 2, 3]);
+});
+
+it('does not wait when enough has arrived', async () => {
+  await run('large');
+  for (let count = 0; count < 70; count++) await write('large', 'x'.repeat(1_000_000));
+  await eventually(() => expect(viewOf(node.broker, 'large').written).toBeGreaterThan(60));
+});
+
+it('gives up rejected records without splitting the file, and writes a redriven record once', async () => {
+  await write('typed', '{"a":1,"b":1}', '{"a":"x","b":2}', '{"a":3}', '{"skip":1}', '{"a":4.5}', '{"a":5}');
+  const keys = (field: string) =>
+    `columns = [{ name = "offset", from = "offset" }, { name = "n", from = "value.${field}", type = "int64" }]\n` +
+    'where = "a"\ndead_letter_topic = "typed-rejected"';
+  const full = failPuts(/\/000000000002$/, 'before');
+  await run('typed', keys('a'));
+  expect(await command('sinks test typed')).toMatch(/is writable.*2 rejected.*"4.5" is not a whole number/s);
+  expect(await command('sinks flush typed')).toContain('the disk is full');
+  await until('typed', { state: 'retrying', written: 0, lag: 6, waiting: 0 });
+  full.mockRestore();
+  await until('typed', { state: 'running', written: 3, filtered: 1, deadLettered: 2, lag: 0 });
+  expect(await numbersOf('typed')).toEqual([1, 3, 5]);
+  expect(filesOf(lakeOf('typed'), 'typed')).toHaveLength(1);
+  expect(node.broker.hub.topics.partition('typed-rejected', 0)!.highWatermark).toBe(2);
+
+  await run('typed', keys('b'));
+  await flush('typed');
+  const lostResponse = failPuts(/\.parquet$/, 'after');
+  await command('sinks redrive typed');
+  await untilError('typed', 'the disk is full');
+  lostResponse.mockRestore();
+  await until('typed', { state: 'running', lag: 0, undismissed: { deadLetters: 0 } });
+  expect((await rowsOf(lakeOf('typed'), 'typed')).map(({ n }) => n)).toEqual([1n, 2n, 3n, null, 5n]);
+});
+
+it('holds records while it accepts none, and stores those before them', async () => {
+  await write('held', '1', ...Array(20).fill('x'));
+  await run('held', NUMBERS);
+  expect(await command('sinks flush held')).toContain('rejects every record');
+  await until('held', { written: 1, held: 20, skipped: 0 });
+  expect(await numbersOf('held')).toEqual([1]);
+  await command('sinks release held');
+  await until('held', { state: 'running', skipped: 20, lag: 0 });
+});
+
+it('completes an interrupted commit after its records have left the log, and lists the others as lost', async () => {
+  await write('expired', '1', '2');
+  const away = failPuts(/\.parquet$/, 'before');
+  await run('expired', NUMBERS);
+  expect(await command('sinks flush expired')).toContain('the disk is full');
+  await write('expired', '3', '4');
+  await node.broker.hub.topics.partition('expired', 0)!.deleteRecords(3);
+  away.mockRestore();
+  await until('expired', { state: 'running' });
+  await flush('expired');
+  expect(await numbersOf('expired')).toEqual([1, 2, 4]);
+  await until('expired', { written: 3, lost: 1 });
+});
+
+it('refuses a reset that would repeat rows, and a flush while it is paused', async () => {
+  await write('reset', '1', '2');
+  await run('reset', NUMBERS);
+  await flush('reset');
+  await write('reset', '3', '4');
+  for (const options of ['--to offset:1', '--to earliest --dry-run'])
+    expect(await command(`sinks reset reset ${options}`)).toMatch(/would repeat rows.*another name and url/);
+  await command('sinks reset reset --to latest');
+  await flush('reset');
+  await command('sinks reset reset --to offset:3');
+  await command('sinks pause reset');
+  expect(await command('sinks flush reset')).toContain('The sink is paused.');
+  await command('sinks resume reset');
+  await flush('reset');
+  expect(await numbersOf('reset')).toEqual([1, 2, 4]);
+});
+
+it('treats an empty mount point as an outage, also after a restart, until it is reset', async () => {
+  const lake = lakeOf('mount');
+  await write('mount', '1');
+  await run('mount', NUMBERS);
+  await flush('mount');
+  renameSync(lake, `${lake}-away`);
+  mkdirSync(lake);
+  await write('mount', '2');
+  expect(await command('sinks flush mount')).toContain('cannot flush');
+  await untilError('mount', 'Mount its file system');
+  await reloadSinks(node.broker, '');
+  await run('mount', NUMBERS);
+  await untilError('mount', 'Mount its file system');
+  expect(await command('sinks test mount')).toContain('Mount its file system');
+  expect(readdirSync(lake)).toEqual([]);
+  renameSync(`${lake}-away`, lake);
+  await until('mount', { state: 'running' });
+  await flush('mount');
+  expect(await numbersOf('mount')).toEqual([1, 2]);
+
+  for (const name of readdirSync(lake)) rmSync(join(lake, name), { recursive: true });
+  await command('sinks reset mount --to offset:1');
+  await flush('mount');
+  expect(await numbersOf('mount')).toEqual([2]);
+});
+
+it('refuses other columns, another sink and another hub at one location', async () => {
+  const url = `file://${lakeOf('owned')}`;
+  await write('owned', '1');
+  await run('owned', NUMBERS);
+  await flush('owned');
+  await run('owned', NUMBERS.replace('int64', 'double'));
+  await untilError('owned', 'offset int64, n int64');
+  await run('second', NUMBERS, url, 'owned');
+  await untilError('second', 'belongs to sink "owned"');
+  const other = await startHub(lakeOf('second'), STATE_TOML + tomlOf('owned', NUMBERS));
+  onTestFinished(() => other.stop());
+  expect(await command('sinks test owned', other)).toContain('belongs to another hub');
+  await publish(other.broker.hub, 'owned', ['2']);
+  expect(await command('sinks flush owned', other)).toContain('belongs to another hub');
+  expect(await numbersOf('owned')).toEqual([1]);
+});
+
+it('refuses an S3 server that ignores or rejects conditional writes', async () => {
+  const link = await startLink((await startMockS3()).endpoint);
+  await write('loose', '1');
+  await run(
+    'loose',
+    `endpoint = "${link.endpoint}"\naccess_key_id = "id"\nsecret_access_key = "secret"`,
+    's3://backups/a',
+  );
+  expect(await command('sinks test loose')).toContain('ignores If-None-Match');
+  expect(await command('sinks flush loose')).toContain('ignores If-None-Match');
+  link.refuse = ({ headers }) => 'if-none-match' in headers && [501, 'NotImplemented'];
+  await untilError('loose', 'refuses If-None-Match');
+});
+
+it("gives files and folders the directory's group and read permissions", async () => {
+  const lake = lakeOf('shared');
+  const gid = process.getuid!() === 0 ? 4321 : process.getgroups!().at(-1)!;
+  mkdirSync(lake);
+  chownSync(lake, -1, gid);
+  chmodSync(lake, 0o770);
+  await write('-shared', '1');
+  await run('shared', '', undefined, '-shared');
+  await flush('shared');
+  expect(filesOf(lake, 'topic+-shared')).toHaveLength(1);
+  for (const path of globSync('**/*', { cwd: lake })) {
+    const status = statSync(join(lake, path));
+    expect([path, status.mode & 0o777, status.gid]).toEqual([path, status.isFile() ? 0o640 : 0o750, gid]);
+  }
+});
+
+it('warns of compaction and of a short retention, and leaves nothing behind', async () => {
+  await command('topics create risky-a --config cleanup.policy=compact');
+  await command('topics create risky-b --config retention.ms=600000');
+  await command('topics create risky-c');
+  await run('risky', '', undefined, 'risky-*');
+  expect(await command('sinks test risky')).toMatch(
+    /compaction can remove records of "risky-a" while.*retention can remove records of "risky-b" while/s,
+  );
+  expect(globSync('_polylog/test', { cwd: lakeOf('risky') })).toEqual([]);
+});
