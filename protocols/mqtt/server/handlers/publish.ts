@@ -304,8 +304,8 @@ function toHookPublish(publish: Publish, route: Route): HookPublish {
   return { topic: route.mqttTopic, qos: publish.qos, retain: publish.retain };
 }
 
-function resolveRoute({ id, context, session }: ConnectedClient, publish: Publish): Route {
-  return context.routes.find(publish.bytes, publish.topicStart, publish.topicEnd, id).forClient(session);
+function resolveRoute(client: ConnectedClient, { bytes, topicStart, topicEnd }: Publish): Route {
+  return client.context.routes.find(bytes, topicStart, topicEnd, client).forClient(client.session);
 }
 
 /** Sets or resolves a topic alias (section 3.3.2.3.4). */

@@ -1,9 +1,11 @@
-// Authorizes publishes by MQTT topic. `hub.access` caches its decisions per principal until its version changes.
+// Authorizes publishes by MQTT topic.
 
 import { ownerOf } from '../../../access/owners.ts';
-import type { Hub, Principal } from '../../../port/index.ts';
+import type { Access, Hub, Principal } from '../../../port/index.ts';
 import { DELAY_TOPIC } from '../../../records/delay-topic.ts';
 import type { Route } from '../../sessions/publish/routes.ts';
+
+const KEPT_CLIENT_ID_LENGTH_MAX = 256;
 
 /** Whether the principal may publish to the route's topic. A denial is written to the audit log. */
 export function authorizePublish(
@@ -15,7 +17,7 @@ export function authorizePublish(
   const { access } = hub;
   if (!access.enforced) return true;
   const route = namedRoute.target;
-  if (access.allowsMqtt(principal, 'write', namedRoute.mqttTopic, storedIn(namedRoute))) {
+  if (mayWrite(access, principal, namedRoute)) {
     // Overflowing takes the place of creating the topic, so it needs the same permission.
     return (
       route.storageTopic(ownerOf(access, principal)) === route.kafkaTopic ||
@@ -24,6 +26,17 @@ export function authorizePublish(
   }
   access.denied(principal, 'write', 'mqtt', namedRoute.mqttTopic, { hasPayload });
   return false;
+}
+
+function mayWrite(access: Access, principal: Principal, route: Route): boolean {
+  if (route.allowedPrincipal === principal && route.accessVersion === access.version) return true;
+  if (!access.allowsMqtt(principal, 'write', route.mqttTopic, storedIn(route))) return false;
+  // A cached route outlives the connection, so it must not keep a large principal.
+  if (principal.loginRules === undefined && (principal.clientId?.length ?? 0) <= KEPT_CLIENT_ID_LENGTH_MAX) {
+    route.allowedPrincipal = principal;
+    route.accessVersion = access.version;
+  }
+  return true;
 }
 
 /** An authorized publish may create its Kafka topic unless a rule explicitly denies `create`. Audits a denial. */

@@ -23,6 +23,9 @@ import { REASON } from '../../reason-codes.ts';
 
 const CACHE_SLOTS = 16_384;
 const CACHED_TOPIC_BYTES_MAX = 512;
+/** A client that pauses for less, or publishes this many messages in a row, sends in bulk. */
+const BULK_PAUSE_MS_MAX = 200;
+const BULK_STREAK_MIN = 32;
 
 const cachedSlabs = new Slabs();
 const uncachedSlabs = new Slabs();
@@ -47,6 +50,13 @@ export interface PublishRejection {
 interface Publisher {
   readonly clientId: string;
   readonly principal: Pick<Principal, 'name'>;
+}
+
+interface Sender {
+  /** The connection's ID. */
+  readonly id: number;
+  /** The time since its previous input. */
+  readonly pauseMs: number;
 }
 
 export interface RouteAttributes {
@@ -82,6 +92,9 @@ export class Route {
   isKept: boolean;
   /** The record attributes of the latest publish, for its publisher's next one. */
   attributes: RouteAttributes | undefined = undefined;
+  /** The latest principal that may publish here. It is valid only while `access.version` is `accessVersion`. */
+  allowedPrincipal: Principal | undefined = undefined;
+  accessVersion = 0;
   readonly #hub: Hub;
   readonly #mappedKey: Buffer;
   /** Kept only if the record key depends on the publisher, so that callers must use {@link forClient}. */
@@ -194,7 +207,8 @@ export class Routes {
   readonly #cache = new ByteKeyedCache<Route>(CACHE_SLOTS, CACHED_TOPIC_BYTES_MAX);
   /** The most recent route. Consecutive publishes usually have the same topic. */
   #lastRoute: Route | undefined;
-  #lastCaller = 0;
+  #lastSenderId = 0;
+  #streak = 0;
   readonly #reportedRenamings = new WeakSet<CompiledRule>();
   readonly #reportedOverflowCauses = new Set<string>();
 
@@ -215,19 +229,23 @@ export class Routes {
   }
 
   /**
-   * Only consecutive calls of one caller use the cache. For a device's lone message, a lookup saves less than it costs.
-   * @param caller a connection's ID, or 0 for the hub
+   * A client uses the cache only while it sends in bulk. For a device's lone message, a lookup saves less than it costs.
    * @throws MqttError if the bytes are not a valid topic name.
    */
-  find(bytes: Buffer, start: number, end: number, caller = 0): Route {
-    const isBurst = caller === this.#lastCaller;
-    this.#lastCaller = caller;
+  find(bytes: Buffer, start: number, end: number, client?: Sender): Route {
     if (this.#lastRoute !== undefined && keyEquals(this.#lastRoute.key, bytes, start, end))
       return this.#lastRoute;
-    this.#lastRoute = isBurst
-      ? (this.#cache.get(bytes, start, end, 0) ?? this.#add(bytes, start, end))
-      : this.#create(uncachedSlabs.copyRange(bytes, start, end), false);
+    this.#lastRoute =
+      client === undefined || this.#sendsInBulk(client)
+        ? (this.#cache.get(bytes, start, end, 0) ?? this.#add(bytes, start, end))
+        : this.#create(uncachedSlabs.copyRange(bytes, start, end), false);
     return this.#lastRoute;
+  }
+
+  #sendsInBulk({ id, pauseMs }: Sender): boolean {
+    this.#streak = id === this.#lastSenderId ? this.#streak + 1 : 1;
+    this.#lastSenderId = id;
+    return pauseMs < BULK_PAUSE_MS_MAX || this.#streak >= BULK_STREAK_MIN;
   }
 
   /** Like {@link find}, for a name that is not expected again soon. */
