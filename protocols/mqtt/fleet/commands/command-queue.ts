@@ -153,7 +153,7 @@ export class CommandQueue implements CommandContext {
     return this.held.add(record, isDue);
   }
 
-  /** @param waitCount undefined removes the filters */
+  /** @param waitCount returns undefined to remove the filter */
   #setWaitCounts(filters: readonly string[], waitCount: (filter: string) => number | undefined): void {
     if (filters.every((filter) => this.#filters.get(filter) === waitCount(filter))) return;
     const counts = new Map(this.#filters);

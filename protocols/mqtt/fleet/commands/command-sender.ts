@@ -93,6 +93,7 @@ export class CommandSender {
     const { host, commands } = this.#context;
     const lifetime = this.#lifetime && new Lifetime(host.hub, host.settings);
     this.#latestLifetime = lifetime;
+    this.#last = undefined;
     const filters = added.filter((filter) => commands.partsOf(filter).length > 0);
     if (filters.length === 0) return;
     const ends = this.#readableEnds();
