@@ -1,7 +1,6 @@
 // A front end whose clients are added devices with a quota, and the packets of an upload.
 import type { Packet } from 'mqtt-packet';
 import type { QuotaRates } from '../../../../../protocols/port/index.ts';
-import { entityId } from '../../../../../src/config/definitions/quota-entities.ts';
 import { Budgets } from '../../../../../src/security/quotas/budgets.ts';
 import { Meter } from '../../../../../src/security/quotas/meter.ts';
 import { publishPacket } from '../../../../helpers/mqtt-operations.ts';
@@ -21,7 +20,7 @@ export async function serveDevices(rates: QuotaRates | undefined, options: Servi
     usage: { producer_byte_rate: unused(), consumer_byte_rate: unused(), producer_message_rate: unused() },
     noteThrottled() {},
     isDevice: () => true,
-    find: (id: string) => (rates && id === entityId({ user: 'pump' }) ? { rates } : undefined),
+    find: (user, clientId) => (rates && user === 'pump' && !clientId ? { user, rates } : undefined),
   };
   const meter = (_principal: unknown, clientId: string) => new Meter(source, clientId, clientId);
   hub.quotas = { ...hub.quotas, active: true, meter };
