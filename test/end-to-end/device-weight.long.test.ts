@@ -6,7 +6,7 @@ import { openSite, type Site } from '../habits/harness/site.ts';
 import { publish, subscribe } from '../helpers/mqtt-operations.ts';
 
 /** The last measurement. Lower it when a change saves memory. A feature that a device does not use must not raise it. */
-const BASELINE = { objects: 150, bytes: 13_200 };
+const BASELINE = { objects: 143, bytes: 13_000 };
 const GROWTH_MAX = 1.1;
 
 /** The first devices pay for everything that exists once, such as compiled code. */
