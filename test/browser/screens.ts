@@ -164,9 +164,9 @@ export function testScreens(site: Site, ui: Dashboard): void {
     await producer.send({ topic: 'load', messages: Array(10).fill({ value: 'x'.repeat(300) }) });
     // The address of the list that the Devices screen replaced.
     await ui.open('mqtt', { tab: 'clients', sort: 'backlog' });
-    await ui.seesColumn(5, ['10', '0', '0']);
+    await ui.seesColumn(4, ['10', '0', '0']);
     await ui.click('Dropped');
-    await ui.seesColumn(7, ['10', '0', '0']);
+    await ui.seesColumn(6, ['10', '0', '0']);
     const disconnected = once(small, 'disconnect');
     await ui.click('small');
     await ui.click('Disconnect');

@@ -71,7 +71,10 @@ export async function checkPlacedRoutes(
   clientHub: HubNode,
   newOperations: readonly string[],
 ): Promise<void> {
-  const reads = Object.keys(PLACEMENTS).filter((operation) => /^(?:get|list)/.test(operation));
+  // The cluster has no delayed message whose ID could be requested.
+  const reads = Object.keys(PLACEMENTS).filter(
+    (operation) => /^(?:get|list)/.test(operation) && operation !== 'getDelayedMessage',
+  );
   expect(Object.keys(PATHS).sort()).toEqual(reads.sort());
   const client = await connectAsync(`mqtt://${clientHub.address('mqtt')}`, { clientId: NAME, clean: false });
   try {
