@@ -150,7 +150,7 @@ export class RunningQuery {
     return isAdded;
   }
 
-  /** A birth or death is never output. It ends the values that the caller may read, whoever may read the message. */
+  /** A birth or death is never output. It ends held values even if the caller may not read its message. */
   #isVisible({ topic, field, kind, source }: Column, kafkaTopic: string, isBeforeRemoval: boolean): boolean {
     if (kind === 'lifecycle') return true;
     const { selection, accepts } = this.options;
