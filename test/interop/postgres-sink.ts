@@ -6,7 +6,7 @@ import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
 import { addressOf } from '../helpers/ports.ts';
 import { avro, registryAt } from '../helpers/schema-registry.ts';
-import { neverAborted, SOURCE, sinkRecord, withWriter } from '../helpers/sink-writer.ts';
+import { neverAborted, SOURCE, sinkRecord, withWriter, writeOnce } from '../helpers/sink-writer.ts';
 import { compressed, INT32, sparkplug } from '../helpers/sparkplug.ts';
 import { until } from '../helpers/wait.ts';
 import type { InteropCase } from './case.ts';
@@ -317,6 +317,57 @@ const decoding = postgresCase(
   },
 );
 
+const historical = postgresCase(
+  'lets a historical Sparkplug sample insert a row, but not update one',
+  async (server, keys) => {
+    const sample = (name: string, value: number, isHistorical?: true) => ({ name, value, isHistorical });
+    const messages = [
+      [sample('a', 24), sample('a', 5, true)],
+      [sample('a', 6, true), sample('b', 7, true)],
+      [sample('b', 8, true), sample('c', 9, true)],
+      [sample('c', 10), sample('a', 11, true)],
+    ];
+    const recordOf = (offset: number, node: string, metrics: readonly ReturnType<typeof sample>[] | null) => {
+      const mqttTopic = `site/7/spBv1.0/g/NDATA/${node}`;
+      if (metrics === null) return sinkRecord(offset, null, { mqttTopic });
+      const values = Object.fromEntries(metrics.toReversed().map(({ name, value }) => [name, value]));
+      const decoded = { value: Buffer.from(JSON.stringify({ values, metrics })) };
+      return sinkRecord(offset, sparkplug(...metrics), { mqttTopic, decoded });
+    };
+    const perMetric = {
+      rows_from: 'value.metrics',
+      columns: columnsOf({ id: 'value.metrics.name', value: 'value.metrics.value' }),
+    };
+    const perNode = { columns: columnsOf({ id: 'level.6', value: 'value.values.a' }) };
+    const old = [sample('a', 3, true)];
+    const byNode = [
+      ...messages.map((metrics) => ['a', metrics] as const),
+      ['b', [sample('a', 1)]],
+      ['b', null],
+      ['b', old],
+      ['c', old],
+      ['c', null],
+    ] as const;
+    for (const [layout, records, expected] of [
+      [perMetric, messages.map((metrics, offset) => recordOf(offset, 'n', metrics)), 'a=24 b=7 c=10'],
+      [perNode, byNode.map(([node, metrics], offset) => recordOf(offset, node, metrics)), 'a=24 b=3'],
+    ] as const)
+      for (const batches of [[records], records.map((record) => [record])]) {
+        const table = `latest_${records.length}_${batches.length}`;
+        await server.query(`CREATE TABLE ${table} (id text PRIMARY KEY, value integer)`);
+        for (const batch of batches)
+          await writeOnce(
+            { ...keys, ...layout, name: table.replaceAll('_', '-'), table, upsert: ['id'] },
+            batch,
+          );
+        deepEqual(
+          await server.query(`SELECT string_agg(id || '=' || value, ' ' ORDER BY id) FROM ${table}`),
+          [[expected]],
+        );
+      }
+  },
+);
+
 const twoHubs = postgresCase(
   "keeps the device's topic through an edge hub's Kafka sink",
   async (server, keys) => {
@@ -373,6 +424,7 @@ export const postgresSinkCases: readonly InteropCase[] = [
   clearedState,
   rehearsal,
   decoding,
+  historical,
   twoHubs,
   slowTable,
 ];

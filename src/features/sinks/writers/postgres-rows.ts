@@ -5,6 +5,7 @@ import type { ColumnSource, PostgresTarget } from '../../../../protocols/port/in
 import { timeZoneOf } from '../../../../storage/base/time-zone.ts';
 import { RecordRejected, type SinkRecord, type SourcePartition } from '../writer.ts';
 import { prepareTime, type TimeKind, timeKindOf, timeSql, timeText } from './postgres-dates.ts';
+import { hasHistory, isHistoricalRow } from './postgres-history.ts';
 import {
   encodeArray,
   isJsonb,
@@ -80,8 +81,9 @@ export class RowSource {
   readonly columns: string[] = [];
   /** For each column. They refer to {@link from}. */
   readonly expressions: string[] = [];
-  /** An expression, if the sink has `upsert`. */
+  /** Expressions, if the sink has `upsert`. */
   readonly isTombstone: string | undefined;
+  readonly isHistorical: string | undefined;
   readonly #layout: Layout;
   readonly #inputs = new Map<string, Input>();
   /** With `rows_from`, the expression of the array. */
@@ -92,8 +94,16 @@ export class RowSource {
   private constructor(layout: Layout) {
     this.#layout = layout;
     const { upsert, rowsFrom } = layout;
-    if (upsert.length > 0)
+    if (upsert.length > 0) {
       this.isTombstone = this.#input('tombstone', { type: 'bool', read: ({ value }) => value === null });
+      this.isHistorical =
+        rowsFrom?.join() === 'metrics'
+          ? `(${this.#input('history', { type: 'bool', read: hasHistory })} AND element @> '{"isHistorical":true}')`
+          : this.#input('history', {
+              type: 'bool',
+              read: (record) => isHistoricalRow(record, layout.columns),
+            });
+    }
     if (rowsFrom === undefined) return;
     const json = this.#input('jsonb value', {
       type: 'jsonb',

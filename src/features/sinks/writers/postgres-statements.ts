@@ -1,6 +1,7 @@
 // The statements that store a batch of records: an INSERT, or with `upsert` a DELETE and an INSERT … ON CONFLICT.
 import pg from 'pg';
 import type { SinkRecord, SourcePartition } from '../writer.ts';
+import { hasHistory } from './postgres-history.ts';
 import type { RowSource } from './postgres-rows.ts';
 import type { Parameter, Statement } from './postgres-transaction.ts';
 
@@ -104,17 +105,34 @@ function insertStatement(
     .filter((column) => !keys.includes(column))
     .map(pg.escapeIdentifier)
     .map((column) => `${column} = excluded.${column}`);
-  const text = `${insert} SELECT ${aliases.join(', ')} FROM (
-      SELECT DISTINCT ON (${keyAliases}) * FROM (
-        SELECT ${rows.expressions.join(', ')}, ${rows.isTombstone}, row_number() OVER () FROM ${from}
-      ) AS every (${aliases.join(', ')}, is_tombstone, position)
-      WHERE CASE WHEN num_nulls(${keyAliases}) = 0 THEN true ELSE ('${NULL_KEY} ' || position)::boolean END
-      ORDER BY ${keyAliases}, position DESC
-    ) AS latest
+  const every = `(
+      SELECT ${rows.expressions.join(', ')}, ${rows.isTombstone}, ${rows.isHistorical}, row_number() OVER () FROM ${from}
+    ) AS every (${aliases.join(', ')}, is_tombstone, is_historical, position)
+    WHERE CASE WHEN num_nulls(${keyAliases}) = 0 THEN true ELSE ('${NULL_KEY} ' || position)::boolean END`;
+  const keyNames = keys.map(pg.escapeIdentifier);
+  const upsert = (
+    latest: string,
+    mayUpdate: string,
+  ): string => `${insert} SELECT ${aliases.join(', ')} FROM ${latest}
     WHERE NOT is_tombstone AND ${condition} ORDER BY position
-    ON CONFLICT (${keys.map(pg.escapeIdentifier).join(', ')})
-    DO ${updates.length === 0 ? 'NOTHING' : `UPDATE SET ${updates.join(', ')}`}`;
-  return { text, values };
+    ON CONFLICT (${keyNames.join(', ')})
+    DO ${updates.length === 0 ? 'NOTHING' : `UPDATE SET ${updates.join(', ')}${mayUpdate}`}`;
+  if (!records.some(hasHistory)) {
+    const latest = `(SELECT DISTINCT ON (${keyAliases}) * FROM ${every} ORDER BY ${keyAliases}, position DESC) AS latest`;
+    return { text: upsert(latest, ''), values };
+  }
+  // After a key's last tombstone, its last current sample counts, or else its first historical one, which only inserts.
+  const latest = `SELECT DISTINCT ON (${keyAliases}) * FROM (
+      SELECT *, max(position) FILTER (WHERE is_tombstone) OVER (PARTITION BY ${keyAliases}) AS deleted_at FROM ${every}
+    ) AS marked
+    WHERE position > coalesce(deleted_at, 0)
+    ORDER BY ${keyAliases}, is_historical, CASE WHEN is_historical THEN position ELSE -position END`;
+  const isCurrent = `(${keyNames.map((name) => `excluded.${name}`).join(', ')})
+    NOT IN (SELECT ${keyAliases} FROM polylog_latest WHERE is_historical)`;
+  return {
+    text: `WITH polylog_latest AS (${latest}) ${upsert('polylog_latest', ` WHERE ${isCurrent}`)}`,
+    values,
+  };
 }
 
 /** Runs before the INSERT, so a key that is deleted and written again in one batch gets a new row, as it would in two. */
