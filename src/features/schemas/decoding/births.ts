@@ -1,6 +1,6 @@
 // Looks up the metric definitions of Sparkplug messages for one decoder, in the birth messages of the same Kafka topic.
 
-import { type SparkplugTopic, siblingTopic } from '../../../../protocols/mapping/sparkplug-topic.ts';
+import { parseSparkplugTopic, siblingTopic } from '../../../../protocols/mapping/sparkplug-topic.ts';
 import type { DecoderOptions, Hub, TopicView } from '../../../../protocols/port/index.ts';
 import { Semaphore } from '../../../../storage/base/semaphore.ts';
 import { withDeadline } from '../../../../storage/base/timeout.ts';
@@ -21,7 +21,6 @@ const BIRTH_BYTES = 512;
 
 export interface SparkplugMessage extends LogPosition {
   readonly mqttTopic: string;
-  readonly sparkplug: SparkplugTopic;
   readonly key: Buffer | undefined;
 }
 
@@ -62,9 +61,10 @@ export class Births {
   }
 
   async #lookUp(message: SparkplugMessage): Promise<Birth | undefined> {
-    const { owner, kind } = message.sparkplug;
+    const sparkplug = parseSparkplugTopic(message.mqttTopic)!;
+    const { owner, kind } = sparkplug;
     if (kind === 'BIRTH') return undefined;
-    const birthTopic = siblingTopic(message.sparkplug, 'BIRTH');
+    const birthTopic = siblingTopic(sparkplug, 'BIRTH');
     const { hub, onHeld } = this.#options;
     const topic = hub.topics.get(this.#options.topic);
     if (topic === undefined || hub.clock.monotonic() < this.#retryAtMs) return undefined;

@@ -119,7 +119,6 @@ export class TopicDecoder implements ValueDecoder {
         offset,
         timestampMs,
         mqttTopic,
-        sparkplug,
         key: key ? Buffer.from(key) : undefined,
       };
       return this.#decodeSparkplug({ payload: Buffer.from(bytes), paths }, message);
