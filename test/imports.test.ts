@@ -51,6 +51,7 @@ const PROTOCOL_IMPORTS = [
 
 /** The files of the hub that the dashboard bundles. They import only each other. */
 const SHARED_WITH_DASHBOARD = [
+  'protocols/mapping/sparkplug-topic.ts',
   'src/admin/commands/command-id.ts',
   'src/admin/csv.ts',
   'src/admin/forwarder-states.ts',

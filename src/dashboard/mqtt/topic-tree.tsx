@@ -1,5 +1,6 @@
 // The MQTT topic hierarchy. Each level is loaded when it is expanded.
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { parseSparkplugTopic, siblingTopic } from '../../../protocols/mapping/sparkplug-topic.ts';
 import type { TreeLevel, TreeNode } from '../../admin/mqtt/topic-tree.ts';
 import { useApi, useDebounced } from '../api/hooks.ts';
 import { formatAge, formatTime, plural } from '../format/numbers.ts';
@@ -102,8 +103,11 @@ function Branch({ node, isSearch }: { node: TreeNode; isSearch: boolean }) {
     row.current?.scrollIntoView({ block: 'center' });
   }, []);
   const name = isSearch ? topic : topic.slice(topic.lastIndexOf('/') + 1) || '(empty level)';
+  const sparkplug = parseSparkplugTopic(topic);
+  // The values of a birth are in the series of its data topic.
+  const filter = sparkplug?.kind === 'BIRTH' ? `${topic}\n${siblingTopic(sparkplug, 'DATA')}` : topic;
   const history = kafkaTopic && {
-    href: link('plots', { filter: topic, kafkaTopic }),
+    href: link('plots', { filter, kafkaTopic }),
     title: 'Plot the history',
     onClick: () => {
       visitedTopic = topic;
