@@ -37,13 +37,16 @@ export class ByteKeyedCache<Entry extends ByteKeyed> {
     return undefined;
   }
 
-  /** Call once after a miss. Returns whether the key is worth a {@link set}: it evicts nothing, or keeps missing. */
-  admits(bytes: Uint8Array, start: number, end: number, seed: number): boolean {
+  /**
+   * Call once after a miss. Returns whether the key is worth a {@link set}: it evicts nothing, or keeps missing.
+   * @param mustRepeat an empty slot is not reason enough
+   */
+  admits(bytes: Uint8Array, start: number, end: number, seed: number, mustRepeat = false): boolean {
     if (end - start > this.#keyBytesMax) return false;
     const keyHash = hash(bytes, start, end, seed);
     const slot = keyHash & this.#mask;
     const hasRoom = this.#slots[slot] === undefined || this.#slots[slot ^ 1] === undefined;
-    return hasRoom || this.#misses.isRepeated(keyHash);
+    return (hasRoom && !mustRepeat) || this.#misses.isRepeated(keyHash);
   }
 
   set(entry: Entry): void {

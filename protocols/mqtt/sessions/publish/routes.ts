@@ -235,17 +235,19 @@ export class Routes {
   find(bytes: Buffer, start: number, end: number, client?: Sender): Route {
     if (this.#lastRoute !== undefined && keyEquals(this.#lastRoute.key, bytes, start, end))
       return this.#lastRoute;
+    const isStream = client === undefined || this.#extendStreak(client) >= BULK_STREAK_MIN;
+    // Chance puts some of a fleet's readings close together, and those must not fill the cache.
     this.#lastRoute =
-      client === undefined || this.#sendsInBulk(client)
-        ? (this.#cache.get(bytes, start, end, 0) ?? this.#add(bytes, start, end))
+      isStream || client.pauseMs < BULK_PAUSE_MS_MAX
+        ? (this.#cache.get(bytes, start, end, 0) ?? this.#add(bytes, start, end, !isStream))
         : this.#create(uncachedSlabs.copyRange(bytes, start, end), false);
     return this.#lastRoute;
   }
 
-  #sendsInBulk({ id, pauseMs }: Sender): boolean {
+  #extendStreak({ id }: Sender): number {
     this.#streak = id === this.#lastSenderId ? this.#streak + 1 : 1;
     this.#lastSenderId = id;
-    return pauseMs < BULK_PAUSE_MS_MAX || this.#streak >= BULK_STREAK_MIN;
+    return this.#streak;
   }
 
   /** Like {@link find}, for a name that is not expected again soon. */
@@ -296,8 +298,8 @@ export class Routes {
     });
   }
 
-  #add(bytes: Buffer, start: number, end: number): Route {
-    const isKept = this.#cache.admits(bytes, start, end, 0);
+  #add(bytes: Buffer, start: number, end: number, mustRepeat: boolean): Route {
+    const isKept = this.#cache.admits(bytes, start, end, 0, mustRepeat);
     const key = (isKept ? cachedSlabs : uncachedSlabs).copyRange(bytes, start, end);
     const route = this.#create(key, isKept);
     if (isKept) this.#cache.set(route);
