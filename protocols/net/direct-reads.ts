@@ -39,7 +39,7 @@ const slabs = new Slabs(SLAB_BYTES);
 
 /**
  * Like `stream.on('data', onChunk)`, but `onChunk` must be the only consumer, until the stream has closed. A chunk is never
- * overwritten. Its ArrayBuffer may hold other connections' input, so it must not be transferred.
+ * overwritten. Its ArrayBuffer may hold other connections' input, unless the chunk covers all of it.
  * @param onChunk is called with the stream as `this`
  * @param onLentChunk may receive large chunks instead, without a copy. They are overwritten or freed after it returns.
  */
