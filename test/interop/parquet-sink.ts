@@ -13,7 +13,11 @@ import { BUCKET, S3_KEYS, startSeaweedFs } from './seaweedfs.ts';
 type Row = Record<string, unknown>;
 
 export const polylog = async ({ adminUrl }: HubProcess, line: string): Promise<string> =>
-  String(await run(process.execPath, [OWN_PROGRAM, ...line.split(' '), '--admin', adminUrl]));
+  String(
+    await run(process.execPath, [OWN_PROGRAM, ...line.split(' '), '--admin', adminUrl], {
+      timeoutMs: 300_000,
+    }),
+  );
 
 /** The rows that each reader finds in a directory, or with an endpoint below a prefix, by partition and offset. */
 export async function readTables(path: string, endpoint?: string): Promise<[string, Row[]][]> {

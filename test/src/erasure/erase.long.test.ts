@@ -17,6 +17,16 @@ import {
 const topicsOf = async (fleet: Fleet, path: string): Promise<string[]> =>
   (await fleet.api(path)).body.items.map(({ topic }) => topic).sort();
 
+test('names the Parquet sinks that have the topics of a device', { timeout: 120_000 }, async () => {
+  const sink = (name: string, topic: string) =>
+    `[[sink]]\nname = "${name}"\ntopics = ["${topic}"]\nurl = "file:///polylog-missing/${name}"\n`;
+  const fleet = await startFleet(MODES[0], { toml: TOML + sink('lake', 'read*') + sink('other', 'orders') });
+  await writeHistory(fleet);
+  const { out } = await fleet.polylog('devices erase a-1');
+  expect(out).toContain('the Parquet files of sink "lake" in file:///polylog-missing/lake');
+  expect(out).not.toContain('sink "other"');
+});
+
 describe.each(MODES)('%s', { timeout: 120_000 }, (mode) => {
   test('erases every kind of message of one device, and keeps all other records as they are', async () => {
     const fleet = await startFleet(mode, { toml: TOML });
