@@ -88,6 +88,20 @@ export const DEVICE_FEATURES: Record<string, Feature> = {
         ),
       );
       await monitor(site, step);
+      const erased = times(size / 3, nameOf);
+      await site.produce(
+        'readings',
+        readings(100 * size, size).map(({ value }, index) => ({
+          key: `readings/${nameOf(index % size)}/temp`,
+          value,
+        })),
+      );
+      await step.once('CLI erase a third', async () =>
+        assert.match(
+          (await site.cli(['devices', 'erase', ...erased, '--yes'])).join('\n'),
+          /Records erased: [1-9]/,
+        ),
+      );
       await step.once('CLI passwd', () => site.cli('devices passwd --from names.txt'));
       await step.once('CLI remove', () => site.cli('devices remove --from names.txt'));
       await hasLength(site.list('device-logins?state=removed'), size);

@@ -87,7 +87,8 @@ export const LOG_FEATURES: Record<string, Feature> = {
       await step.once('CLI produce', () => site.cli('produce lines', values));
       await step.once('CLI produce --json', () => site.cli('produce copy --json', lines));
       await step.once('CLI pub --lines', () => site.cli('pub shop/web --lines', values));
-      await backUpAndRestore(site, step, url, 4 * size);
+      await step.once('CLI pub --lines at QoS 1', () => site.cli('pub shop/app --lines -q 1', values));
+      await backUpAndRestore(site, step, url, 5 * size);
     },
   },
 
