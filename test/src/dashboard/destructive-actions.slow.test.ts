@@ -58,7 +58,7 @@ const READ_ONLY = names('logIn logOut resolveMapping testAccess testSink');
 /** To offer one of these in the dashboard, move it to one of the lists above. */
 const NOT_IN_DASHBOARD = names(`alterQueueSettings changeDevicePasswords checkConfig checkDevicePasswords
   confirmDeviceAssignments createBackup createRestorePoint deleteGroupOffsets deleteQuota deleteRecordsBefore deleteSink
-  dismissQueueGivenUp dismissSinkGivenUp drainNode electPreferredLeaders markDevices movePartitions moveToVolume
+  dismissQueueGivenUp dismissSinkGivenUp drainNode electPreferredLeaders flushSink markDevices movePartitions moveToVolume
   readmitDevices rebalancePartitions recoverPartition redriveQueue redriveSink reloadConfig removeNode setLogger setQuota
   unblockDevices undrainNode upgradeCluster`);
 
