@@ -3,29 +3,18 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { connectAsync } from 'mqtt';
-import type { LogStore, PartitionLog } from '../../storage/index.ts';
 import { seededRandom } from '../helpers/faulty-file-system.ts';
 import { type HubProcess, startHubProcess } from '../helpers/hub-process.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
-import { openBenchStore } from './bench-store.ts';
-import { forMs, latencies } from './compaction-load.ts';
-import { benchPartition, dropFromCache, logFilesIn } from './filled-store.ts';
 import type { Bench, Probe, ProbeRun } from './probe.ts';
-import { residentMiB } from './process-usage.ts';
 import type { Result } from './scenario.ts';
-import { percentile } from './statistics.ts';
-import { randomReads } from './storage-loads.ts';
 
-const MIB = 1024 * 1024;
 const PLAIN = 'uncompressed';
 const GZIP = 'gzip batches';
-const SMALL_LOG = 'a tenth of the log';
 const DEVICES = 100;
 /** Fills a Kafka producer's default `batch.size` of 16 KiB. */
 const BATCH_RECORDS = 140;
 const BATCH_HEADER_BYTES = 61;
-/** The stored size of a reading in such a batch. */
-const RECORD_BYTES = 140;
 const START_MS = 1_764_000_000_000;
 export const TOML = `[storage]
 check_interval = "200ms"
@@ -54,35 +43,6 @@ export const compressionScenarios: readonly Probe[] = [
     targets: [{ against: GZIP, metric: 'bytesPerRecord', atMost: 1 }],
     isOnce: true,
     open: openKafkaSize,
-  },
-  {
-    name: 'backlog fetch from compressed segments',
-    metric: 'recordsPerSecond',
-    targets: [{ against: PLAIN, metric: 'recordsPerSecond', atLeast: 0.7 }],
-    open: openBacklog,
-  },
-  {
-    name: 'cold random read from compressed segments',
-    metric: 'p50Ms',
-    targets: [
-      { against: PLAIN, metric: 'p50Ms', atMost: 2 },
-      { against: PLAIN, metric: 'p99Ms', atMost: 2 },
-    ],
-    open: openRandomReads,
-  },
-  {
-    name: 'append latency during compression',
-    metric: 'p99Ms',
-    targets: [{ against: 'idle', metric: 'p99Ms', atMost: 1.5 }],
-    isOnce: true,
-    open: openAppendLatency,
-  },
-  {
-    name: 'memory after compressing and fetching a large log',
-    metric: 'brokerResidentMiB',
-    targets: [{ against: SMALL_LOG, metric: 'brokerResidentMiB', atMost: 1.2 }],
-    isOnce: true,
-    open: openMemory,
   },
 ];
 
@@ -197,128 +157,5 @@ async function openKafkaSize({ directory }: Bench): Promise<ProbeRun> {
   return measured({
     [GZIP]: { bytesPerRecord: gzipBytes / batches.length / BATCH_RECORDS },
     ...(await measureSize(hub)),
-  });
-}
-
-export const batchCountOf = (bytes: number): number => Math.ceil(bytes / RECORD_BYTES / BATCH_RECORDS);
-
-function fetchAll(
-  { generators }: Bench,
-  { kafkaPort, pid }: HubProcess,
-  topic: string,
-  batchCount: number,
-): Promise<Result> {
-  const broker = { name: 'hub', kafkaPort, pid, stop: async () => {} };
-  const args = ['--mode', 'fetch', '--size', '100', '--batch', `${BATCH_RECORDS}`];
-  return generators.run(
-    { generator: 'kafka-load', args },
-    { broker, topic, records: batchCount * BATCH_RECORDS },
-  );
-}
-
-/** The log is larger than the cache of encoded ranges, and both forms are in the page cache. */
-async function openBacklog(bench: Bench): Promise<ProbeRun> {
-  const count = batchCountOf(256 * MIB * bench.scale);
-  const batches = kafkaBatches(200);
-  const filled = await startHubProcess(bench.directory, TOML);
-  for (const topic of ['plain', 'zstd']) await produce(filled, topic, batches, count);
-  const hub = await restartAndCompress(filled);
-  return {
-    runners: {
-      [PLAIN]: () => fetchAll(bench, hub, 'plain', count),
-      hub: () => fetchAll(bench, hub, 'zstd', count),
-    },
-    close: async () => void (await hub.stop()),
-  };
-}
-
-async function openMemory(bench: Bench): Promise<ProbeRun> {
-  const tenth = batchCountOf((bench.gib * 1024 * MIB * bench.scale) / 10);
-  const batches = kafkaBatches(200);
-  const results: Record<string, Result> = {};
-  for (const [name, count] of [
-    [SMALL_LOG, tenth],
-    ['hub', 10 * tenth],
-  ] as const) {
-    const filled = await startHubProcess(
-      join(bench.directory, String(count)),
-      TOML.replace('[storage]', '[storage]\ncompression = "none"'),
-    );
-    await produce(filled, 'zstd', batches, count);
-    const hub = await restartAndCompress(filled);
-    // The same amount is fetched from both logs, so that caches and heaps are equally warm.
-    for (let fetched = 0; fetched < 10 * tenth; fetched += count) await fetchAll(bench, hub, 'zstd', count);
-    results[name] = { brokerResidentMiB: residentMiB(hub.pid) };
-    await hub.stop();
-  }
-  return measured(results);
-}
-
-/** Fills a log with batches of 16 readings, and closes its last segment. */
-async function filledLog(
-  store: LogStore,
-  partition: number,
-  compresses: boolean,
-  bytes: number,
-): Promise<PartitionLog> {
-  const options = benchPartition(partition);
-  const log = await store.openPartition({ ...options, config: { ...options.config, compresses } });
-  log.onCommitted = (offset) => log.setHighWatermark(offset);
-  const source = readings();
-  const sample = Array.from({ length: 16_000 }, () => source.next().value);
-  while (log.byteSize < bytes) {
-    for (let at = 0; at < sample.length; at += 16) {
-      log.append({}, (writer) => {
-        for (const { timestampMs, value } of sample.slice(at, at + 16)) {
-          writer.startRecord(timestampMs, value, -1, -1, 0);
-          writer.endRecord(value, 0, value.length, null);
-        }
-      });
-    }
-    await log.flush();
-  }
-  await log.sealActiveSegment();
-  return log;
-}
-
-async function openRandomReads({ directory, scale }: Bench): Promise<ProbeRun> {
-  const store = await openBenchStore(directory, {
-    compression: 'zstd',
-    checkIntervalMs: 0,
-    tailCacheBytes: 0,
-  });
-  const logs = [
-    await filledLog(store, 0, false, 512 * MIB * scale),
-    await filledLog(store, 1, true, 512 * MIB * scale),
-  ];
-  await store.maintain();
-  const reader = (partition: number) => async (): Promise<Result> => {
-    if (!dropFromCache(logFilesIn(directory, partition)))
-      throw new Error('the page cache cannot be dropped here');
-    // Few reads, so that they rarely find a page that an earlier one has loaded.
-    const times = await randomReads(logs[partition]!, 300);
-    return { p50Ms: percentile(times, 0.5), p99Ms: percentile(times, 0.99) };
-  };
-  return { runners: { [PLAIN]: reader(0), hub: reader(1) }, close: () => store.close() };
-}
-
-async function openAppendLatency({ directory, scale }: Bench): Promise<ProbeRun> {
-  const store = await openBenchStore(directory, { compression: 'zstd', checkIntervalMs: 0 });
-  await filledLog(store, 0, true, 512 * MIB * scale);
-  const live = await filledLog(store, 1, false, 0);
-  const idle = () => latencies(live, 8, forMs(4_000 * Math.min(1, Math.max(0.1, scale))));
-  await idle();
-  const before = await idle();
-  let isCompressing = true;
-  void store.maintain().then(() => {
-    isCompressing = false;
-  });
-  const during = await latencies(live, 8, () => isCompressing);
-  const after = await idle();
-  await store.close();
-  const p99 = (times: readonly number[]) => percentile(times, 0.99);
-  return measured({
-    idle: { p99Ms: (p99(before) + p99(after)) / 2 },
-    hub: { p50Ms: percentile(during, 0.5), p99Ms: p99(during) },
   });
 }

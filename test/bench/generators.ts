@@ -1,10 +1,8 @@
-// Runs a load against a broker, using the C generators in load/ or Apache Kafka's performance tools.
+// Runs a load against a broker, using the C generators in load/.
 import { join } from 'node:path';
-import { Child, isInstalled, run } from '../helpers/child.ts';
-import { javaArguments } from '../interop/java.ts';
-import { kafkaToolJars, prepareKafkaTools } from '../interop/kafka-tools.ts';
+import { Child, run } from '../helpers/child.ts';
 import type { Broker } from './peers.ts';
-import { type Generator, type Load, type Result, SECONDS_MAX } from './scenario.ts';
+import { type Load, type Result, SECONDS_MAX } from './scenario.ts';
 
 export interface LoadRun {
   readonly broker: Broker;
@@ -12,15 +10,13 @@ export interface LoadRun {
   readonly records: number;
 }
 
-const PROGRAMS = ['kafka-load', 'transaction-load', 'mqtt-load'] as const;
+const PROGRAMS = ['kafka-load', 'mqtt-load'] as const;
 /** Long enough for the 30-minute load. */
 const TIMEOUT_MS = 2_400_000;
 
 export class Generators {
   readonly #directory: string;
   readonly #scale: number;
-  #compilerProblem: string | undefined;
-  #javaProblem: string | undefined;
 
   /**
    * @param directory output directory for the compiled generators
@@ -31,40 +27,17 @@ export class Generators {
     this.#scale = scale;
   }
 
-  async build(): Promise<void> {
-    this.#javaProblem = await prepareKafkaTools();
-    if (!(await isInstalled('cc'))) {
-      this.#compilerProblem = 'the load generators need a C compiler, but cc was not found';
-      return;
-    }
-    await this.#compile([]);
-  }
-
-  /** Builds only the C generators. */
-  static async withoutJava(directory: string): Promise<Generators> {
-    const generators = new Generators(directory);
-    await generators.#compile([]);
-    return generators;
-  }
-
-  /** Builds C generators that connect with TLS. Needs OpenSSL's headers. */
-  static async withTls(directory: string, scale: number): Promise<Generators> {
+  static async build(directory: string, scale = 1): Promise<Generators> {
     const generators = new Generators(directory, scale);
-    await generators.#compile(['-DWITH_TLS', '-lssl']);
+    await generators.#compile();
     return generators;
   }
 
-  async #compile(flags: readonly string[]): Promise<void> {
+  async #compile(): Promise<void> {
     for (const name of PROGRAMS) {
       const source = join(import.meta.dirname, 'load', `${name}.c`);
-      await run('cc', ['-std=gnu23', '-O2', '-o', join(this.#directory, name), source, ...flags]);
+      await run('cc', ['-std=gnu23', '-O2', '-o', join(this.#directory, name), source]);
     }
-  }
-
-  /** Returns the reason why the generator is unavailable, or undefined. */
-  missing(generator: Generator): string | undefined {
-    const isJava = generator === 'producer-perf' || generator === 'consumer-perf';
-    return isJava ? this.#javaProblem : this.#compilerProblem;
   }
 
   async run(load: Load, loadRun: LoadRun): Promise<Result> {
@@ -80,8 +53,6 @@ export class Generators {
   }
 
   async #runOne({ generator, args }: Load, loadRun: LoadRun, isTimeLimited = true): Promise<Result> {
-    if (generator === 'producer-perf') return producerPerf(args, loadRun);
-    if (generator === 'consumer-perf') return consumerPerf(args, loadRun);
     const { code, stdout, stderr } = await this.start({ generator, args }, loadRun, isTimeLimited).finished;
     if (code !== 0) throw failure({ generator, args }, stderr);
     return JSON.parse(stdout.toString()) as Result;
@@ -113,35 +84,4 @@ export class Generators {
 function failure({ generator, args }: Pick<Load, 'generator' | 'args'>, stderr: Buffer): Error {
   const output = stderr.length > 0 ? stderr.toString().trim() : 'timed out';
   return new Error(`${generator} ${args.join(' ')}: ${output}`);
-}
-
-const perfTool = async (className: string, args: readonly string[]): Promise<string> => {
-  const jvmArgs = javaArguments([join(kafkaToolJars, '*')], className, args, ['-Xms512m', '-Xmx512m']);
-  return (await run('java', jvmArgs, { timeoutMs: TIMEOUT_MS })).toString();
-};
-
-/** Parses the last line: `1000000 records sent, 480000.0 records/sec (45.8 MB/sec), …, 12 ms 99th, …`. */
-async function producerPerf(args: readonly string[], { broker, topic, records }: LoadRun): Promise<Result> {
-  const output = await perfTool('org.apache.kafka.tools.ProducerPerformance', [
-    ...['--topic', topic, '--num-records', `${records}`, '--throughput', '-1', ...args],
-    ...['--bootstrap-server', `127.0.0.1:${broker.kafkaPort}`],
-  ]);
-  const rate = [...output.matchAll(/records sent, ([\d.]+) records\/sec/g)].at(-1)?.[1];
-  if (rate === undefined) throw new Error(`unexpected producer-perf output: ${output}`);
-  return { records, recordsPerSecond: Math.round(Number(rate)) };
-}
-
-/**
- * Parses the CSV line: start, end, MB, MB/s, records, records/s, rebalance ms, fetch ms, fetch MB/s, fetch records/s.
- */
-async function consumerPerf(args: readonly string[], { broker, topic, records }: LoadRun): Promise<Result> {
-  const output = await perfTool('org.apache.kafka.tools.ConsumerPerformance', [
-    ...['--topic', topic, '--num-records', `${records}`, '--timeout', '60000', ...args],
-    ...['--bootstrap-server', `127.0.0.1:${broker.kafkaPort}`],
-  ]);
-  const numbers = output.trim().split('\n').at(-1)?.split(',') ?? [];
-  const seen = Number(numbers[4]);
-  const rate = Number(numbers[9]);
-  if (!(seen > 0 && rate > 0)) throw new Error(`unexpected consumer-perf output: ${output}`);
-  return { records: seen, recordsPerSecond: Math.round(rate) };
 }

@@ -5,7 +5,6 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { drawRatios } from './chart.ts';
-import { FLOOR } from './peers.ts';
 import type { Measured, Row, Run } from './report.ts';
 import { METRICS } from './scenario.ts';
 import { formatNumber } from './statistics.ts';
@@ -23,8 +22,7 @@ const table = (...lines: string[][]): string[] =>
     )
     .map((cells) => `| ${cells.join(' | ')} |`);
 const optional = (value: number | undefined): string => (value === undefined ? '' : formatNumber(value));
-const peerOf = ({ peers }: Row): Measured | undefined =>
-  Object.entries(peers).find(([name]) => name !== FLOOR)?.[1];
+const peerOf = ({ peers }: Row): Measured | undefined => Object.values(peers)[0];
 const ratioOf = (row: Row): number => row.hub.value / (peerOf(row)?.value ?? Number.NaN);
 
 function cellsOf(row: Row): string[] {
@@ -63,10 +61,7 @@ const section = [
 ].join('\n');
 
 if (values.write) {
-  // The chart shows only the peers that do not flush.
-  const bars = production
-    .filter(({ peers }) => !('nats' in peers))
-    .map((row) => ({ name: row.scenario, ratio: ratioOf(row) }));
+  const bars = production.map((row) => ({ name: row.scenario, ratio: ratioOf(row) }));
   writeFileSync(join(DOCS, CHART), drawRatios(bars));
   const page = join(DOCS, 'benchmarks.md');
   writeFileSync(

@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, isInstalled } from '../helpers/child.ts';
 import { startHubProcess } from '../helpers/hub-process.ts';
-import { addressOf, freePort } from '../helpers/ports.ts';
+import { freePort } from '../helpers/ports.ts';
 import { prepareKafkaBroker, startKafkaBroker } from '../interop/kafka-broker.ts';
 
 export interface Broker {
@@ -17,8 +17,6 @@ export interface Broker {
 
 export interface Peer {
   readonly name: string;
-  /** The suite that runs this peer in every row. Probes select peers by name instead. */
-  readonly suite?: 'kafka' | 'mqtt';
   /** Returns the reason why the peer is unavailable, or undefined. */
   missing(): Promise<string | undefined>;
   start(directory: string): Promise<Broker>;
@@ -33,7 +31,6 @@ export async function startHub(directory: string, toml = ''): Promise<Broker> {
 function kafka(name: string, settings: Readonly<Record<string, string | number>>): Peer {
   return {
     name,
-    suite: 'kafka',
     missing: prepareKafkaBroker,
     async start() {
       const { port, pid, stop } = await startKafkaBroker(settings, JVM_OPTIONS);
@@ -58,7 +55,6 @@ export const JVM_OPTIONS = jvmOptions(1024);
 /** Mosquitto without persistence. Its queues are unbounded so that it drops no messages. */
 const mosquitto: Peer = {
   name: 'mosquitto',
-  suite: 'mqtt',
   async missing() {
     return (await isInstalled('mosquitto')) ? undefined : 'mosquitto is not installed';
   },
@@ -82,60 +78,11 @@ const mosquitto: Peer = {
   },
 };
 
-/** NATS with JetStream, which flushes every message before acknowledging it, like the hub. */
-const nats: Peer = {
-  name: 'nats',
-  async missing() {
-    return (await isInstalled('nats-server')) ? undefined : 'nats-server is not installed';
-  },
-  async start(directory) {
-    const mqttPort = await freePort();
-    const config = join(directory, 'nats.json');
-    const settings = {
-      server_name: 'bench',
-      listen: addressOf(await freePort()),
-      mqtt: { listen: addressOf(mqttPort) },
-      jetstream: { store_dir: join(directory, 'nats'), sync_interval: 'always' },
-    };
-    writeFileSync(config, JSON.stringify(settings, null, 2));
-    const child = new Child('nats-server', ['-c', config], { timeoutMs: TIMEOUT_MS });
-    await child.waitFor(/Server is ready/);
-    return { name: 'nats', mqttPort, pid: child.pid, stop: () => kill(child) };
-  },
-};
-
-const aedes: Peer = {
-  name: 'aedes',
-  suite: 'mqtt',
-  async missing() {
-    return undefined;
-  },
-  async start() {
-    const program = join(import.meta.dirname, 'aedes-peer.ts');
-    const child = new Child(process.execPath, [program], { timeoutMs: TIMEOUT_MS });
-    const port = Number((await child.waitFor(/listening on (\d+)/))[1]);
-    return { name: 'aedes', mqttPort: port, pid: child.pid, stop: () => kill(child) };
-  },
-};
-
-export const FLOOR = 'floor';
-
-/** Starts the minimal durable server of floor/floor-server.ts. */
-export async function startFloor(protocol: 'kafka' | 'mqtt', directory: string): Promise<Broker> {
-  const program = join(import.meta.dirname, 'floor/floor-server.ts');
-  const argv = [program, protocol, join(directory, 'floor.log')];
-  const child = new Child(process.execPath, argv, { timeoutMs: TIMEOUT_MS });
-  const port = Number((await child.waitFor(/listening on (\d+)/))[1]);
-  return { name: FLOOR, kafkaPort: port, mqttPort: port, pid: child.pid, stop: () => kill(child) };
-}
-
 const PEERS: readonly Peer[] = [
   // Flushes each batch before acknowledging it, like the hub.
   kafka('kafka', { 'log.flush.interval.messages': 1 }),
   kafka('kafka-page-cache', {}),
   mosquitto,
-  nats,
-  aedes,
 ];
 
 /** The peers selected for a run. Names match by prefix: `kafka` also selects `kafka-page-cache`. */
@@ -151,10 +98,6 @@ export class Peers {
     for (const name of requested) {
       if (name !== 'none' && !PEERS.some((peer) => matchesName(peer, name))) report(`unknown peer "${name}"`);
     }
-  }
-
-  ofSuite(suite: string): Promise<Peer[]> {
-    return this.#available((peer) => peer.suite === suite);
   }
 
   named(names: readonly string[]): Promise<Peer[]> {

@@ -1,6 +1,5 @@
 // Reads the CPU time and memory of a process from /proc. Returns zero if /proc is unavailable.
 import { existsSync, readFileSync } from 'node:fs';
-import type { HubNode } from '../cluster/harness/hub-node.ts';
 
 /** User plus system time, with 10 ms resolution. */
 export const processCpuSeconds = (pid: number): number => cpuSeconds(read(pid, 'stat'));
@@ -17,10 +16,6 @@ function cpuSeconds(stat: string, userField = 11): number {
   // The command name in parentheses may contain any character, so count fields from its end.
   const fields = stat.split(') ').at(-1)?.split(' ') ?? [];
   return (Number(fields[userField] ?? 0) + Number(fields[userField + 1] ?? 0)) / 100;
-}
-
-export function cpuSecondsOf(hubs: readonly HubNode[]): number {
-  return hubs.reduce((sum, hub) => sum + processCpuSeconds(hub.process.pid!), 0);
 }
 
 export const residentMiB = (pid: number): number => statusMiB(pid, 'VmRSS');

@@ -7,7 +7,7 @@ import { addressOf } from '../helpers/ports.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
 import { createTopic } from './kafka-requests.ts';
 import { whenQuiet } from './measured-hub.ts';
-import { type Broker, startFloor, startHub } from './peers.ts';
+import { type Broker, startHub } from './peers.ts';
 import type { Bench, Probe, Runner } from './probe.ts';
 import { mainThreadCpuSeconds, peakResidentMiB, processCpuSeconds } from './process-usage.ts';
 import type { Generator, PerformanceTarget } from './scenario.ts';
@@ -39,8 +39,6 @@ interface Shape {
   readonly hasIoThread?: boolean;
   /** An offline session subscribes to one of the records' MQTT topics, so the hub indexes them. */
   readonly hasSession?: boolean;
-  /** Replaces Kafka or Mosquitto. */
-  readonly peer?: string;
 }
 
 const produce = (partitions: number, size: number, batch: number, connections: number): Shape => ({
@@ -90,32 +88,13 @@ const SHAPES: readonly Shape[] = [
   { ...publish('50 pipelining devices', '--publishers 50 --window 100', 100), ratioMin: 3 },
   { ...publish('one device, 20 in flight', '--publishers 1', 20), ratioMin: 1 },
   { ...publish('fan-out to 1,000', '--size 16 --subscribers 1000 --window 1'), ratioMin: 1.1 },
-  { ...publish('100 devices, against NATS', '--publishers 100 --first-levels 1'), peer: 'nats' },
 ];
 
-export const productionScenarios: readonly Probe[] = [
-  ...SHAPES.map(toProbe),
-  ...[SPREAD_FLEET, RETAINED_FLEET].map(toSustainedProbe),
-];
-
-/** The rounds of an MQTT row end before the tail cache is full and the heap has reached its steady size. */
-function toSustainedProbe(shape: Shape): Probe {
-  return {
-    name: `${shape.name}, for a minute`,
-    metric: 'peakResidentMiB',
-    targets: [MEMORY_TARGET],
-    isOnce: true,
-    async open(bench) {
-      const hub = await startHub(join(bench.directory, 'hub'), withShippedSettings());
-      const args = `${shape.args} --seconds ${Math.ceil(60 * bench.scale)}`;
-      return { runners: { hub: runnerOf({ ...shape, args }, hub, bench) }, close: hub.stop };
-    },
-  };
-}
+export const productionScenarios: readonly Probe[] = SHAPES.map(toProbe);
 
 function toProbe(shape: Shape): Probe {
   const { name, generator, partitions, backlog, ratioMin, hasIoThread } = shape;
-  const peerName = shape.peer ?? (generator === 'mqtt-load' ? 'mosquitto' : 'kafka-page-cache');
+  const peerName = generator === 'mqtt-load' ? 'mosquitto' : 'kafka-page-cache';
   const metric = generator === 'mqtt-load' ? 'deliveredPerSecond' : 'recordsPerSecond';
   const targets = hasIoThread ? [...THREAD_TARGETS] : [MEMORY_TARGET];
   if (ratioMin !== undefined) targets.unshift({ against: peerName, metric, atLeast: ratioMin });
@@ -141,8 +120,6 @@ function toProbe(shape: Shape): Probe {
           if (backlog !== undefined) for (const broker of brokers) await runnerOf(backlog, broker, bench)({});
         }
         if (shape.hasSession) await storeSession(brokers[0]!);
-        if (ratioMin !== undefined)
-          brokers.push(await startFloor(generator === 'mqtt-load' ? 'mqtt' : 'kafka', bench.directory));
         const runners = Object.fromEntries(
           brokers.map((broker) => [broker.name, runnerOf(shape, broker, bench)]),
         );

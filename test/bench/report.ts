@@ -1,5 +1,5 @@
 // Summarises rounds, checks the performance targets and prints the results.
-import { METRICS, type Metric, type PerformanceTarget, type Result, type SeriesPoint } from './scenario.ts';
+import { METRICS, type Metric, type PerformanceTarget, type Result } from './scenario.ts';
 import { formatNumber, median, rounded } from './statistics.ts';
 
 export interface Measured {
@@ -28,10 +28,9 @@ export interface Row {
   readonly scenario: string;
   readonly metric: Metric;
   readonly hub: Measured;
-  /** Baselines: other brokers, plain Node, and the hub under other loads. */
+  /** Baselines: other brokers, and the hub under other loads. */
   readonly peers: Readonly<Record<string, Measured>>;
   readonly bars: readonly TargetResult[];
-  readonly series?: readonly SeriesPoint[];
 }
 
 /** The format of `--json` output. */
@@ -86,26 +85,13 @@ function medianOf(
   return values.every((value) => value !== undefined) ? rounded(median(values)) : undefined;
 }
 
-/** @param rows earlier rows, for targets that use `againstRow` */
 export function checkTargets(
   targets: readonly PerformanceTarget[],
   { hub, peers }: Omit<Row, 'bars'>,
-  rows: readonly Row[],
 ): TargetResult[] {
-  const baselineOf = ({
-    against,
-    againstRow,
-    againstSlowest,
-    metric,
-  }: PerformanceTarget): number | undefined => {
-    if (against !== undefined) return peers[against]?.metrics[metric];
-    if (againstSlowest) return slowest(peers, metric);
-    if (againstRow === undefined) return 1;
-    return rows.find(({ scenario }) => scenario === againstRow)?.hub.metrics[metric];
-  };
   return targets.map((bar) => {
     const hubValue = hub.metrics[bar.metric];
-    const other = baselineOf(bar);
+    const other = bar.against === undefined ? 1 : peers[bar.against]?.metrics[bar.metric];
     if (hubValue === undefined || other === undefined || other === 0) {
       return { bar, reached: undefined, holds: undefined };
     }
@@ -115,11 +101,6 @@ export function checkTargets(
       reached <= (bar.atMost ?? Number.POSITIVE_INFINITY);
     return { bar, reached, holds };
   });
-}
-
-function slowest(peers: Row['peers'], metric: Metric): number | undefined {
-  const values = Object.values(peers).flatMap(({ metrics }) => metrics[metric] ?? []);
-  return values.length === 0 ? undefined : Math.min(...values);
 }
 
 export function printRow(row: Row, otherMetrics: readonly Metric[] = []): void {
@@ -177,7 +158,7 @@ function line(name: string, { value, lowest, highest, ...details }: Measured, me
 export function limitText(bar: PerformanceTarget): string {
   const limit =
     bar.atLeast === undefined ? `≤ ${formatNumber(bar.atMost ?? 0)}` : `≥ ${formatNumber(bar.atLeast)}`;
-  const other = bar.against ?? bar.againstRow ?? (bar.againstSlowest ? 'slower side' : undefined);
+  const other = bar.against;
   return other === undefined
     ? `${limit} ${METRICS[bar.metric]}`
     : `${limit} × ${other} (${METRICS[bar.metric]})`;

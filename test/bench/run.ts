@@ -7,29 +7,21 @@ import { keepDefaultIoThreads } from '../helpers/io-threads.ts';
 import { printComparison } from './compare.ts';
 import { Generators } from './generators.ts';
 import { runGuard } from './guard/guard.ts';
-import { measureLimits } from './limits.ts';
 import { describeIoThreads, describeMachine } from './machine.ts';
 import { compareCheckouts } from './paired/compare-checkouts.ts';
-import { compareSuites } from './paired/compare-suites.ts';
-import { type Broker, Peers, startHub } from './peers.ts';
-import type { Bench, Scenario } from './probe.ts';
+import { Peers } from './peers.ts';
+import type { Bench, Probe } from './probe.ts';
 import { printLine, printRow, printSummary, type Row, type Run } from './report.ts';
-import { describeFailure, measureScenario, missingGenerator } from './rounds.ts';
-import { isSuite, type Selection, SUITES, type SuiteName, selectScenarios } from './suites.ts';
+import { describeFailure, measureScenario } from './rounds.ts';
+import { SUITES, selectScenarios } from './suites.ts';
 
-const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|limits …] [options]
-  --peers NAME,…   kafka, mosquitto, nats, aedes or none (default: all available)
+const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard …] [options]
+  --peers NAME,…   kafka, mosquitto or none (default: all available)
   --only TEXT      run only rows whose name contains TEXT
   --rounds N       measured rounds (default: 5)
   --scale F        multiply counts and durations by F (0.02 for a quick run)
-  --gib N          size of the large log in GiB (default: 1; the targets assume 10)
   --json FILE      write the results to FILE instead of stdout
   --compare FILE   compare with the results of an earlier run
-
-usage: npm run bench -- [SUITE …] --against CHECKOUT [--only TEXT] [--rounds N] [--seconds N] [--scale F] [--gib N]
-  Runs each row on this build and on the build in CHECKOUT in turns, and reports whether this build loses more than 5%.
-  A row gets --rounds pairs, and more while its verdict is unclear. A ratio needs at least two.
-  No extra pair starts after the row has run for --seconds (default: 60).
 
 usage: npm run bench -- compare CHECKOUT [--only REGEX] [--pairs N] [--set KEY=VALUE]
   Compares this build with the build in CHECKOUT. Each row starts N pairs of hubs (default: 12), warms them up and
@@ -45,10 +37,7 @@ const { values: options, positionals } = parseArgs({
     set: { type: 'string', multiple: true, default: [] },
     only: { type: 'string', default: '' },
     peers: { type: 'string', default: '' },
-    against: { type: 'string' },
-    seconds: { type: 'string', default: '60' },
     scale: { type: 'string', default: '1' },
-    gib: { type: 'string', default: '1' },
     json: { type: 'string' },
     compare: { type: 'string' },
     help: { type: 'boolean', default: false },
@@ -56,7 +45,6 @@ const { values: options, positionals } = parseArgs({
 });
 const rounds = Number(options.rounds);
 const scale = Number(options.scale);
-const gib = Number(options.gib);
 const missing: string[] = [];
 
 keepDefaultIoThreads();
@@ -64,33 +52,20 @@ await main();
 
 async function main(): Promise<void> {
   if (positionals[0] === 'guard') return guard();
-  if (positionals[0] === 'limits') return measureLimits({ only: options.only, json: options.json, scale });
   const [command, checkout] = positionals;
   const pairs = Number(options.pairs);
   if (command === 'compare' && checkout !== undefined && Number.isInteger(pairs) && pairs >= 2)
     return compareCheckouts({ checkout, only: new RegExp(options.only), pairs, settings: options.set });
   const suites = positionals.length > 0 ? positionals : Object.keys(SUITES);
-  const seconds = Number(options.seconds);
-  if (options.help || !suites.every(isSuite) || !(rounds >= 1 && scale > 0 && gib > 0 && seconds > 0)) {
+  if (options.help || !suites.every((suite) => Object.hasOwn(SUITES, suite)) || !(rounds >= 1 && scale > 0)) {
     printLine(USAGE);
     process.exitCode = options.help ? 0 : 2;
     return;
   }
-  const { against, only } = options;
-  // A suite that cannot be imported must fail before the long run.
-  const selection: Selection = new Map();
-  for (const suite of suites) selection.set(suite, await selectScenarios(suite, only));
-  if (against !== undefined) {
-    if (options.json !== undefined || options.compare !== undefined || options.peers !== '')
-      throw new Error('--against cannot be combined with --json, --compare or --peers.');
-    if ([...selection.values()].flat().length === 0) throw new Error(`No row's name contains "${only}".`);
-    return compareSuites(selection, against, { rounds, seconds, scale, gib });
-  }
   const earlier = options.compare === undefined ? undefined : readRun(options.compare);
   const directory = temporaryDirectory();
   try {
-    const generators = new Generators(directory.path, scale);
-    await generators.build();
+    const generators = await Generators.build(directory.path, scale);
     const machine = describeMachine();
     printLine(
       Object.entries(machine)
@@ -103,8 +78,14 @@ async function main(): Promise<void> {
       reportMissing,
     );
     const rows: Row[] = [];
-    for (const [suite, scenarios] of selection)
-      rows.push(...(await measureSuite(suite, scenarios, { generators, peers, directory: directory.path })));
+    for (const suite of suites)
+      rows.push(
+        ...(await measureSuite(suite, selectScenarios(suite, options.only), {
+          generators,
+          peers,
+          directory: directory.path,
+        })),
+      );
     printSummary(rows);
     const run: Run = { machine, rounds, scale, missing, rows };
     if (earlier !== undefined) printComparison(run, earlier);
@@ -139,45 +120,34 @@ interface Tools {
   readonly directory: string;
 }
 
-async function measureSuite(suite: SuiteName, wanted: readonly Scenario[], tools: Tools): Promise<Row[]> {
+async function measureSuite(suite: string, wanted: readonly Probe[], tools: Tools): Promise<Row[]> {
   if (wanted.length === 0) return [];
   const suiteDirectory = join(tools.directory, suite);
   mkdirSync(suiteDirectory);
-  const brokers: Broker[] = [];
-  try {
-    if (SUITES[suite].hasBrokers) {
-      brokers.push(await startHub(join(suiteDirectory, 'hub')));
-      for (const peer of await tools.peers.ofSuite(suite)) brokers.push(await peer.start(suiteDirectory));
-    }
-    const rows: Row[] = [];
-    for (const [index, scenario] of wanted.entries()) {
-      const bench = benchOf(tools, suiteDirectory, index);
-      const row = await measureRow(scenario, { suite, brokers, bench, rounds, rows });
-      if (row !== undefined) rows.push(row);
-    }
-    return rows;
-  } finally {
-    for (const broker of brokers) await broker.stop();
+  const rows: Row[] = [];
+  for (const [index, scenario] of wanted.entries()) {
+    const row = await measureRow(scenario, {
+      suite,
+      bench: benchOf(tools, suiteDirectory, index),
+      rounds,
+    });
+    if (row !== undefined) rows.push(row);
   }
+  return rows;
 }
 
 function benchOf({ generators, peers }: Tools, suiteDirectory: string, index: number): Bench {
   const directory = join(suiteDirectory, `row-${index}`);
   mkdirSync(directory);
   const named = (...names: readonly string[]) => peers.named(names);
-  return { generators, directory, suiteDirectory, scale, gib, hasBaselines: true, peers: named };
+  return { generators, directory, suiteDirectory, scale, peers: named };
 }
 
-/** Reports the reason and returns undefined if the row is skipped or fails. */
+/** Reports the reason and returns undefined if the row fails. */
 async function measureRow(
-  scenario: Scenario,
+  scenario: Probe,
   context: Parameters<typeof measureScenario>[1],
 ): Promise<Row | undefined> {
-  const problem = missingGenerator(scenario, context.bench.generators);
-  if (problem !== undefined) {
-    reportMissing(`${scenario.name}: not measured: ${problem}\n`);
-    return undefined;
-  }
   try {
     const row = await measureScenario(scenario, context);
     printRow(row, scenario.otherMetrics);

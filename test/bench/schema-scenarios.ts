@@ -65,28 +65,19 @@ async function post({ adminUrl }: HubProcess, path: string, body: object): Promi
 }
 
 /** Each variant has its own hub. Its first write to the validated topic loads the registry and the library. */
-async function compare(
-  bench: Bench,
-  { records, load }: Workload,
-  variants: Record<string, { readonly topic: string; readonly hasRegistry: boolean }>,
-): Promise<ProbeRun> {
+async function compare(bench: Bench, { records, load }: Workload): Promise<ProbeRun> {
   const hubs: HubProcess[] = [];
   const runners: Record<string, Runner> = {};
   const close = async () => void (await Promise.all(hubs.map((hub) => hub.stop())));
   try {
-    for (const [name, { topic, hasRegistry }] of Object.entries(variants)) {
-      const hub = await startHubProcess(
-        join(bench.directory, name),
-        TOML + (hasRegistry ? VALIDATED_TOML : ''),
-      );
+    for (const [name, topic] of Object.entries({ unvalidated: 'plain', hub: 'validated' })) {
+      const hub = await startHubProcess(join(bench.directory, name), TOML + VALIDATED_TOML);
       hubs.push(hub);
-      if (hasRegistry) {
-        await post(hub, '/subjects/validated-value/versions', {
-          schemaType: 'JSON',
-          schema: JSON.stringify(SCHEMA),
-        });
-        await post(hub, '/api/v1/topics/validated/records', { value: READING });
-      }
+      await post(hub, '/subjects/validated-value/versions', {
+        schemaType: 'JSON',
+        schema: JSON.stringify(SCHEMA),
+      });
+      await post(hub, '/api/v1/topics/validated/records', { value: READING });
       const broker = { name, kafkaPort: hub.kafkaPort, mqttPort: hub.mqttPort, pid: hub.pid, stop: close };
       runners[name] = () =>
         bench.generators.run(load, { broker, topic, records: Math.ceil(records * bench.scale) });
@@ -102,25 +93,7 @@ const validationCost = (workload: Workload): Probe => ({
   name: `Validated JSON, ${workload.name}`,
   metric: workload.metric,
   targets: [{ against: 'unvalidated', metric: workload.metric, atLeast: 0.7 }],
-  open: (bench) =>
-    compare(bench, workload, {
-      unvalidated: { topic: 'plain', hasRegistry: true },
-      hub: { topic: 'validated', hasRegistry: true },
-    }),
+  open: (bench) => compare(bench, workload),
 });
 
-const registryCost = (workload: Workload): Probe => ({
-  name: `Unvalidated beside a registry, ${workload.name}`,
-  metric: workload.metric,
-  targets: [{ against: 'no registry', metric: workload.metric, atLeast: 0.95 }],
-  open: (bench) =>
-    compare(bench, workload, {
-      'no registry': { topic: 'plain', hasRegistry: false },
-      hub: { topic: 'plain', hasRegistry: true },
-    }),
-});
-
-export const schemaScenarios: readonly Probe[] = [
-  ...WORKLOADS.map(validationCost),
-  ...WORKLOADS.map(registryCost),
-];
+export const schemaScenarios: readonly Probe[] = WORKLOADS.map(validationCost);

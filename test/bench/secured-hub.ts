@@ -1,4 +1,4 @@
-// Starts hubs for the security suite.
+// Starts a hub with further settings for its listeners.
 import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { hubConfigText, startConfiguredHub } from '../helpers/hub-process.ts';
@@ -9,8 +9,6 @@ export const ANONYMOUS_LISTENER = 'auth = ["plain"]\nanonymous = true';
 
 export const accessRule = (user: string, effect: 'allow' | 'deny', resource: string): string =>
   `[[access]]\nuser = "${user}"\n${effect} = ["all"]\n${resource}\n`;
-
-export const BENCH_RULE = accessRule('ANONYMOUS', 'allow', 'topic = "bench*"');
 
 /**
  * @param listener TOML keys for both the Kafka and the MQTT listener

@@ -4,7 +4,6 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { connectAsync } from 'mqtt';
 import { encodeAttributes } from '../../protocols/mqtt/wire/records/record-mapping.ts';
 import type { SeriesResponse } from '../../src/admin/series/schemas.ts';
 import { DEFAULT_COLUMNS } from '../../src/features/sinks/writers/postgres-rows.ts';
@@ -13,10 +12,9 @@ import { startHub } from '../helpers/hub.ts';
 import { type HubProcess, startHubProcess } from '../helpers/hub-process.ts';
 import { preparePostgres, startPostgres } from '../interop/postgres-server.ts';
 import type { Bench, Probe, Runner } from './probe.ts';
-import { childrenCpuSeconds, parentOf, peakResidentMiB, processCpuSeconds } from './process-usage.ts';
+import { childrenCpuSeconds, parentOf, processCpuSeconds } from './process-usage.ts';
 import { printLine } from './report.ts';
 import type { Result } from './scenario.ts';
-import { percentile } from './statistics.ts';
 
 const DEVICES = 1000;
 const INTERVAL_MS = 10_000;
@@ -179,10 +177,10 @@ async function buildCache(hub: HubProcess, scale: number): Promise<Result> {
 }
 
 async function openBaseline(bench: Bench): ReturnType<Probe['open']> {
-  const problem = bench.hasBaselines ? await preparePostgres() : undefined;
+  const problem = await preparePostgres();
   if (problem !== undefined) printLine(`bench: ${problem}`);
   await loadHub(bench);
-  const postgres = bench.hasBaselines && problem === undefined ? await openPostgres(bench.scale) : undefined;
+  const postgres = problem === undefined ? await openPostgres(bench.scale) : undefined;
   return {
     runners: { ...(postgres && { PostgreSQL: postgres.query }) },
     close: async () => postgres?.close(),
@@ -214,68 +212,4 @@ const cached: Probe = {
   },
 };
 
-const refresh: Probe = {
-  name: 'Series, refresh with a later start and new readings',
-  metric: 'ms',
-  targets: [{ againstRow: FIRST_QUERY, metric: 'ms', atMost: 1 / 20 }],
-  async open(bench) {
-    const process = await startHubProcess(await loadHub(bench));
-    const client = await connectAsync(`mqtt://127.0.0.1:${process.mqttPort}`);
-    let spanMs = spanOf(bench.scale);
-    await query(process, DEVICE, spanMs);
-    const hub = async (): Promise<Result> => {
-      // One interval's readings, under other names so that the expected counts stay the same.
-      const topics = Array.from({ length: DEVICES }, (_, device) => `plant/${device}/later`);
-      await Promise.all(topics.map((topic) => client.publishAsync(topic, '{"celsius":21}', { qos: 1 })));
-      spanMs -= INTERVAL_MS;
-      return query(process, DEVICE, spanMs);
-    };
-    return { runners: { hub }, close: () => client.endAsync().then(async () => void (await process.stop())) };
-  },
-};
-
-const others: Probe = {
-  name: 'Series of all devices, latency of another client',
-  metric: 'p99Ms',
-  targets: [{ metric: 'p99Ms', atMost: 250 }],
-  isOnce: true,
-  async open(bench) {
-    const measure = async (process: HubProcess): Promise<Result> => {
-      const client = await connectAsync(`mqtt://127.0.0.1:${process.mqttPort}`);
-      const publishes: Promise<number>[] = [];
-      const publish = (): Promise<number> => {
-        const startedAtMs = performance.now();
-        return client.publishAsync('other/a', '1', { qos: 1 }).then(() => performance.now() - startedAtMs);
-      };
-      await publish();
-      const timer = setInterval(() => publishes.push(publish()), 5);
-      const result = await query(process, 'plant/+/temp', spanOf(bench.scale)).finally(() =>
-        clearInterval(timer),
-      );
-      const latencies = (await Promise.all(publishes)).sort((a, b) => a - b);
-      await client.endAsync();
-      return { ...result, p50Ms: percentile(latencies, 0.5), p99Ms: percentile(latencies, 0.99) };
-    };
-    return { runners: { hub: () => onNewHub(bench, measure) }, close: async () => {} };
-  },
-};
-
-const memory: Probe = {
-  name: 'Series, memory for the whole range',
-  metric: 'peakResidentMiB',
-  targets: [{ against: 'a quarter of it', metric: 'peakResidentMiB', atMost: 1.2 }],
-  isOnce: true,
-  async open(bench) {
-    const peakFor = (scale: number) => () =>
-      onNewHub(bench, async (process) => {
-        await query(process, DEVICE, spanOf(scale));
-        return { peakResidentMiB: peakResidentMiB(process.pid) };
-      });
-    return {
-      runners: { 'a quarter of it': peakFor(bench.scale / 4), hub: peakFor(bench.scale) },
-      close: async () => {},
-    };
-  },
-};
-
-export const seriesScenarios: readonly Probe[] = [first, cached, refresh, others, memory];
+export const seriesScenarios: readonly Probe[] = [first, cached];

@@ -37,7 +37,7 @@ try {
   const config = join(path, 'polylog.toml');
   writeFileSync(config, withShippedSettings(mergeToml(hubConfigText(join(path, 'data')), limit)));
   const hub = await startConfiguredHub(path, config, [], program);
-  const clients = new BulkClients(hub, program, await Generators.withoutJava(path), path);
+  const clients = new BulkClients(hub, program, await Generators.build(path), path);
   await whenQuiet(hub.pid);
   const earlierSeconds = processCpuSeconds(hub.pid);
   await clients.fill('invoices', { ...INVOICES, records });

@@ -1,10 +1,7 @@
-// Append and read loads for the storage benchmarks, with their plain Node baselines.
-import { execFileSync } from 'node:child_process';
 import { type FileHandle, open } from 'node:fs/promises';
 import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import { DEFAULT_LOG_CONFIG, type LogStore, type PartitionLog } from '../../storage/index.ts';
 import type { PartitionOptions } from '../../storage/store-partitions.ts';
-import { SeededRandom } from '../simulation/random.ts';
 
 const MIB = 1024 * 1024;
 const RECORD_BYTES = 100;
@@ -78,13 +75,7 @@ export async function plainWritesFor(
   return { seconds: (performance.now() - startedMs) / 1_000, bytes: bytes - first };
 }
 
-// The next three functions read all data once and return the elapsed milliseconds.
-
-export function catFiles(paths: readonly string[]): number {
-  const startedMs = performance.now();
-  execFileSync('sh', ['-c', 'cat "$@" > /dev/null', 'sh', ...paths]);
-  return performance.now() - startedMs;
-}
+// The next two functions read all data once and return the elapsed milliseconds.
 
 export async function plainReads(paths: readonly string[]): Promise<number> {
   const bytes = Buffer.alloc(MIB);
@@ -116,22 +107,4 @@ export async function logReads(log: PartitionLog, maxBytes: number, withRecords:
     offset = range.nextOffset;
   }
   return performance.now() - startedMs;
-}
-
-/** Shared by all calls, so that a later one does not repeat cached reads. */
-const random = new SeededRandom(1);
-
-/** Returns the sorted latencies, in milliseconds, of `count` serial reads at random offsets. */
-export async function randomReads(log: PartitionLog, count: number): Promise<number[]> {
-  const end = log.flushedOffset;
-  const timesMs: number[] = [];
-  for (let read = 0; read < count; read++) {
-    const offset = random.below(end);
-    const startedMs = performance.now();
-    const range = await log.read(offset, 1, end);
-    timesMs.push(performance.now() - startedMs);
-    if (range.nextOffset <= offset) throw new Error(`no records at offset ${offset}`);
-    range.release?.();
-  }
-  return timesMs.sort((left, right) => left - right);
 }

@@ -1,4 +1,4 @@
-// The small form of test/bench/topic-index-scenarios.ts. A scan would read about 300 KiB for each message.
+// A returning device reads only its own messages. A scan would read about 300 KiB for each message.
 import { existsSync } from 'node:fs';
 import { expect, it, onTestFinished } from 'vitest';
 import { NO_RETENTION, OfflineFleet } from '../bench/offline-fleet.ts';

@@ -109,7 +109,7 @@ keepDefaultIoThreads();
 process.stdout.write(`${JSON.stringify(describeMachine(memoryMiB * 2 ** 20))}\n\n`);
 const directory = temporaryDirectory();
 try {
-  const generators = await Generators.withoutJava(directory.path);
+  const generators = await Generators.build(directory.path);
   const target = await startHubTarget({
     directory: directory.path,
     program,

@@ -21,11 +21,6 @@
 #include <time.h>
 #include <unistd.h>
 
-// With -DWITH_TLS (link with -lssl), every connection uses TLS. The loopback broker's certificate is not verified.
-#ifdef WITH_TLS
-#include <openssl/ssl.h>
-#endif
-
 #define DEADLINE_SECONDS 120.0
 #define STALL_SECONDS 20.0
 
@@ -77,7 +72,6 @@ static inline uint64_t load_u64(const uint8_t *at) { return (uint64_t)load_u32(a
 
 typedef struct {
   int socket;
-  struct ssl_st *tls;
   bool wants_output;
   uint8_t *input;
   size_t input_length, input_capacity;
@@ -86,44 +80,6 @@ typedef struct {
 } Connection;
 
 static int poller = -1;
-
-// transport_read and transport_write behave like read(2) and write(2) on a non-blocking socket.
-#ifdef WITH_TLS
-static void transport_open(Connection *connection) {
-  static SSL_CTX *context;
-  if (context == NULL) context = SSL_CTX_new(TLS_client_method());
-  connection->tls = SSL_new(context);
-  SSL_set_mode(connection->tls, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
-  SSL_set_fd(connection->tls, connection->socket);
-  if (SSL_connect(connection->tls) != 1) fail("the TLS handshake failed");
-}
-
-static ssize_t tls_result(Connection *connection, int result) {
-  if (result >= 0) return result;
-  int error = SSL_get_error(connection->tls, result);
-  errno = error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE ? EAGAIN : EPROTO;
-  return -1;
-}
-
-// Reads only whole records, because epoll does not report data that OpenSSL has buffered.
-static ssize_t transport_read(Connection *connection, uint8_t *bytes, size_t capacity) {
-  size_t total = 0;
-  while (capacity - total >= SSL3_RT_MAX_PLAIN_LENGTH) {
-    ssize_t count = tls_result(connection, SSL_read(connection->tls, bytes + total, SSL3_RT_MAX_PLAIN_LENGTH));
-    if (count <= 0) return total > 0 ? (ssize_t)total : count;
-    total += (size_t)count;
-  }
-  return (ssize_t)total;
-}
-
-static ssize_t transport_write(Connection *connection, const uint8_t *bytes, size_t length) {
-  return tls_result(connection, SSL_write(connection->tls, bytes, (int)length));
-}
-#else
-#define transport_open(connection) ((void)0)
-#define transport_read(connection, bytes, capacity) read((connection)->socket, bytes, capacity)
-#define transport_write(connection, bytes, length) write((connection)->socket, bytes, length)
-#endif
 
 static void connection_open(Connection *connection, void *owner, int port) {
   struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port)};
@@ -134,7 +90,6 @@ static void connection_open(Connection *connection, void *owner, int port) {
   if (connect(connection->socket, (struct sockaddr *)&address, sizeof address) != 0)
     fail("connect to port %d: %s", port, strerror(errno));
   setsockopt(connection->socket, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-  transport_open(connection);
   fcntl(connection->socket, F_SETFL, O_NONBLOCK);
   if (poller < 0) poller = epoll_create1(0);
   struct epoll_event event = {.events = EPOLLIN, .data.ptr = owner};
@@ -171,7 +126,7 @@ static size_t connection_pending(const Connection *connection) {
 static void connection_flush(Connection *connection, void *owner) {
   while (connection_pending(connection) > 0) {
     ssize_t written =
-        transport_write(connection, connection->output + connection->output_start, connection_pending(connection));
+        write(connection->socket, connection->output + connection->output_start, connection_pending(connection));
     if (written < 0 && errno == EAGAIN) break;
     if (written < 0) fail("write: %s", strerror(errno));
     connection->output_start += (size_t)written;
@@ -189,7 +144,7 @@ static bool connection_fill(Connection *connection) {
     connection->input_capacity = connection->input_capacity * 2 + 512 * 1024;
     connection->input = reserve(connection->input, connection->input_capacity);
   }
-  ssize_t count = transport_read(connection, connection->input + connection->input_length,
+  ssize_t count = read(connection->socket, connection->input + connection->input_length,
                                  connection->input_capacity - connection->input_length);
   if (count < 0 && errno == EAGAIN) return false;
   if (count < 0) fail("read: %s", strerror(errno));

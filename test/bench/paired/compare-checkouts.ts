@@ -68,7 +68,7 @@ export async function compareCheckouts({ checkout, only, pairs, settings }: Comp
   );
   const directory = temporaryDirectory();
   try {
-    const generators = await Generators.withoutJava(directory.path);
+    const generators = await Generators.build(directory.path);
     for (const row of rows)
       await compareRow(
         row,

@@ -54,7 +54,7 @@ const throughput: Area = {
   name: 'throughput',
   loads: PAIRED_ROWS.map(({ name }) => name),
   async measure(checkouts, loads, scratch) {
-    const generators = await Generators.withoutJava(scratch);
+    const generators = await Generators.build(scratch);
     const builds = checkouts.map((checkout) => ({ program: programOf(checkout), settings: [] }));
     const costs = checkouts.map((): Cost[] => []);
     for (const row of PAIRED_ROWS.filter(({ name }) => loads.includes(name)))

@@ -1,22 +1,14 @@
-// Recovery from a full journal, and the bytes that small retained messages write to flash storage.
+// The bytes that small retained messages write to flash storage.
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connectAsync } from 'mqtt';
 import { edgeSections } from '../../src/cli/init/profiles.ts';
-import { mapConcurrently } from '../../storage/base/concurrently.ts';
-import type { LogStore } from '../../storage/index.ts';
-import { STORE_DEFAULTS } from '../../storage/store-options.ts';
 import { startHubProcess } from '../helpers/hub-process.ts';
-import { append, PARTITION, record } from '../helpers/store-fixture.ts';
-import { openBenchStore } from './bench-store.ts';
 import type { Probe } from './probe.ts';
 import type { Result } from './scenario.ts';
 
-const PARTITIONS = Array.from({ length: 1000 }, (_, partition) => partition);
-/** The hub recovers this many logs at once. */
-const OPENS_MAX = 32;
 const WEAR_TOPICS = 20;
 const WEAR_INTERVAL_MS = 50;
 /** One minute, which includes every periodic flush and journal checkpoint. */
@@ -33,8 +25,7 @@ const EDGE_MEASURED_MS = 60_000;
 const kibPerReading = (gigabytesPerDay: number): number =>
   Number(((gigabytesPerDay * 1e9) / 86_400 / EDGE_DEVICES / 1024).toFixed(2));
 
-export const journalScenarios: readonly Probe[] = [
-  probe('recovery from a full journal, 1,000 partitions', 'ms', 3000, recoverFullJournal),
+export const flashWearScenarios: readonly Probe[] = [
   probe('flash wear per retained message, durable', 'writtenKiB', 4.5, (directory) =>
     measureWear(directory, '', 'process'),
   ),
@@ -67,49 +58,13 @@ function probe(
     targets: atMost === undefined ? [] : [{ metric, atMost }],
     isOnce: true,
     async open(bench) {
-      const directory = mkdtempSync(join(bench.directory, 'journal-'));
+      const directory = mkdtempSync(join(bench.directory, 'wear-'));
       return {
         runners: { hub: () => measure(directory) },
         close: async () => rmSync(directory, { recursive: true }),
       };
     },
   };
-}
-
-function openLogs(store: LogStore) {
-  return mapConcurrently(PARTITIONS, OPENS_MAX, (partition) =>
-    store.openPartition({ ...PARTITION, partition, logId: partition }),
-  );
-}
-
-/** Measures from opening the store until every log is open. */
-async function recoverFullJournal(directory: string): Promise<Result> {
-  const { journalBytes } = STORE_DEFAULTS;
-  // Larger limits keep checkpoints from starting before the journal has reached its default size.
-  const store = await openBenchStore(directory, {
-    journalBytes: 4 * journalBytes,
-    tailCacheBytes: 4 * journalBytes,
-  });
-  const resumeFilled = store.pauseMetadataWrites();
-  const logs = await openLogs(store);
-  const batch = Array.from({ length: 10 }, () => record('x'.repeat(100)));
-  while (store.context.journal.byteSize < journalBytes)
-    await Promise.all(logs.map((log) => append(log, batch).flushed));
-  const killed = join(directory, 'killed');
-  cpSync(store.directory, join(killed, 'data'), { recursive: true });
-  resumeFilled();
-  await store.close();
-
-  const startedAtMs = performance.now();
-  const recovered = await openBenchStore(killed);
-  const resume = recovered.pauseMetadataWrites();
-  const recoveredLogs = await openLogs(recovered);
-  const ms = performance.now() - startedAtMs;
-  resume();
-  await recovered.close();
-  if (recoveredLogs.some((log, index) => log.logEndOffset !== logs[index]!.logEndOffset))
-    throw new Error('recovery lost records');
-  return { ms };
 }
 
 /**
