@@ -465,7 +465,7 @@ export class DurableSession implements SessionPersistence {
       cursors: cursors ?? (held.length > 0 ? [] : undefined),
       held: this.#hasHeldRecord ? held : undefined,
       ...(notes && { notes }),
-      replayEnds: this.#session.replayEnds && this.#unfinishedReplays(this.#session.replayEnds),
+      replayEnds: this.#session.replayEnds && this.#unfinishedReplays(this.#session.replayEnds, inFlight),
       lastPacketId: this.#session.inFlight.lastPacketId,
       inFlight: this.#isQueueOnly ? [] : inFlight,
       lostToRetention: this.#session.lostToRetention,
@@ -475,10 +475,13 @@ export class DurableSession implements SessionPersistence {
     };
   }
 
-  #unfinishedReplays(ends: Map<string, LogPosition>): LogPosition[] {
+  #unfinishedReplays(ends: Map<string, LogPosition>, inFlight: readonly LogPosition[]): LogPosition[] {
     for (const [key, end] of ends) {
       const source = this.#host.dispatchers.sourceOf(end);
-      if (source === undefined || sessionCursor(this.#session, source) >= end.offset) ends.delete(key);
+      const isReplayed = ({ topicId, partition, offset }: LogPosition) =>
+        offset < end.offset && partition === end.partition && topicId === end.topicId;
+      const isSent = source === undefined || sessionCursor(this.#session, source) >= end.offset;
+      if (isSent && !inFlight.some(isReplayed)) ends.delete(key);
     }
     return [...ends.values()];
   }

@@ -4,9 +4,13 @@ import { assert } from '../../../../storage/base/assert.ts';
 import { delay } from '../../../../storage/base/timeout.ts';
 import type { Hub } from '../../../port/index.ts';
 import type { Session } from '../../sessions/live/session.ts';
-import { ownCursors, type StoredRecords } from '../../sessions/persistence/session-store.ts';
+import { allCursors, ownCursors, type StoredRecords } from '../../sessions/persistence/session-store.ts';
 import { CursorChanges } from '../../sessions/state-records/cursor-changes.ts';
-import { mergePositions } from '../../sessions/state-records/log-positions.ts';
+import {
+  byTopicPartition,
+  mergePositions,
+  topicPartitionKey,
+} from '../../sessions/state-records/log-positions.ts';
 import type { Dispatchers } from '../dispatch/dispatchers.ts';
 import type { DeviceQueues } from './device-queues.ts';
 import { DurableSession, type SessionStorage } from './durable-session.ts';
@@ -76,9 +80,11 @@ export function restoreSession(
 function withoutReplays(records: StoredRecords): StoredRecords {
   const { replayEnds, ...delivery } = records.delivery;
   if (replayEnds === undefined) return records;
+  const cursors = byTopicPartition(allCursors(records));
+  const ahead = replayEnds.filter((end) => end.offset > (cursors.get(topicPartitionKey(end))?.offset ?? 0));
   return {
     ...records,
-    delivery: { ...delivery, cursors: mergePositions(delivery.cursors ?? [], replayEnds) },
+    delivery: { ...delivery, cursors: mergePositions(delivery.cursors ?? [], ahead) },
   };
 }
 

@@ -138,11 +138,8 @@ async function resendPublish(
   return undefined;
 }
 
-/** A stored position does not tell whether its message was sent as history, so every older one carries its time. */
-const HISTORY_AGE_MS = 60_000;
-
 function resend(
-  { access, clock }: Hub,
+  { access }: Hub,
   session: Session,
   { packetId, awaited, retain }: StoredInFlight,
   message: MessageView,
@@ -169,13 +166,7 @@ function resend(
       subscriber: session,
     };
     if (record !== undefined) session.commands?.sender.noteResending(record, packetId);
-    session.redeliver(
-      message,
-      packetId,
-      retain,
-      delivery,
-      clock.now() - message.timestampMs > HISTORY_AGE_MS,
-    );
+    session.redeliver(message, packetId, retain, delivery);
   }
   return undefined;
 }

@@ -189,7 +189,7 @@ export class Session implements Recipient {
   delivered = 0;
   /** From the resumption of the session until its first PINGREQ. */
   isJustResumed = false;
-  /** The ends of unfinished replays. Only a persistent session has them. */
+  /** The ends of the replays that have unsent or unacknowledged messages. Only a persistent session has them. */
   replayEnds: Map<string, LogPosition> | undefined;
   /** See `CheckpointReference.passedStamp`. */
   passedStamp: number | undefined;
@@ -633,20 +633,16 @@ export class Session implements Recipient {
   /**
    * Resends a message with its original packet ID and the DUP flag [MQTT-3.3.1-1] [MQTT-4.4.0-1]. Call
    * {@link reserveForResend} first.
-   * @param isHistory whether the message carries its time
    */
-  redeliver(
-    message: MessageView,
-    packetId: number,
-    retain: boolean,
-    delivery: Delivery<Session>,
-    isHistory: boolean,
-  ): void {
+  redeliver(message: MessageView, packetId: number, retain: boolean, delivery: Delivery<Session>): void {
     const awaited = this.inFlight.get(packetId);
     assert(awaited === AWAIT.PUBACK || awaited === AWAIT.PUBREC, 'only an unanswered PUBLISH is resent');
     const qos: QoS = awaited === AWAIT.PUBACK ? 1 : 2;
     const omittedCount = this.#selectProperties(message);
     const origin = this.#storedOrigin(packetId);
+    const replayEnd = origin && this.replayEnds?.get(topicPartitionKey(origin.source));
+    // A stored position does not tell a last value from a retained message.
+    const isHistory = retain || (replayEnd !== undefined && origin!.sourceOffset < replayEnd.offset);
     const perClient = isHistory
       ? this.#datedProperties(message, qos, delivery)
       : this.perClient.buildProperties(message);

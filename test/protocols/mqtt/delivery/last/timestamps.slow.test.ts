@@ -47,8 +47,23 @@ test.each(['$last/', '$replay/earliest/'])('%s dates a message that is sent agai
   const client = await hub.connect(session);
   await subscribe(client, `${prefix}a/#`);
   await client.expect('publish');
+  for (const interrupt of [() => {}, () => hub.restart()]) {
+    await interrupt();
+    const again = await (await hub.connect(session)).expect('publish');
+    expect([again.dup, timeOf(again)]).toEqual([true, `${YESTERDAY_MS}`]);
+  }
+});
+
+test('an ordinary persistent session gets an old message again as it got it first', async () => {
+  const hub = await start();
+  const session = { clientId: 'service', clean: false, properties: { sessionExpiryInterval: 600 } };
+  const client = await hub.connect(session);
+  await subscribe(client, 'a/#');
+  const producer = await hub.producer();
+  await producer.send({ topic: 'a', messages: [{ key: 'a/1', value: '90', timestamp: `${YESTERDAY_MS}` }] });
+  expect(timeOf(await client.expect('publish'))).toBeUndefined();
   const again = await (await hub.connect(session)).expect('publish');
-  expect([again.dup, timeOf(again)]).toEqual([true, `${YESTERDAY_MS}`]);
+  expect([again.dup, timeOf(again)]).toEqual([true, undefined]);
 });
 
 test('a client with a small Maximum Packet Size gets the value without the time', async () => {
