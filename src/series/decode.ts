@@ -6,7 +6,6 @@ import { type Block, BUCKET_BYTES_MAX } from './block.ts';
 import { BucketTable } from './buckets.ts';
 import { MessageReader, plainValue, type ReadingOptions } from './message-reader.ts';
 import type { DeferredValue } from './scan-job.ts';
-import { isLifecycleTopic } from './states.ts';
 
 /** Matches the decoder's reasons for a value beyond one of its limits. An integer with too many bits is malformed. */
 const BEYOND_LIMIT = /\b(exceeds|more than) \d+ (?!bits)/;
@@ -18,7 +17,7 @@ export interface DecodingOptions extends ReadingOptions {
   readonly partition: number;
   /** Empty if the registry has no such schema. */
   guidOf(schemaId: number): string;
-  mayRead(topic: string): boolean;
+  isNeeded(topic: string): boolean;
   isStopped(): boolean;
   /** Returns undefined while the owner's share of the event loop lasts. */
   waitForTurn(): Promise<void> | undefined;
@@ -48,11 +47,10 @@ export async function decodeRecords(
   const table = new BucketTable().addAll(block.buckets!);
   const bytesMax = table.byteLength + BUCKET_BYTES_MAX;
   const schemas = new Map<number, string | undefined>();
-  const isStates = options.selection.part === 'states';
   let isFinal = true;
   let outage: string | undefined;
   for (const value of values) {
-    if (!options.mayRead(value.topic) && !(isStates && isLifecycleTopic(value.topic))) continue;
+    if (!options.isNeeded(value.topic)) continue;
     if (table.byteLength > bytesMax) return { splitOffset: value.offset };
     const turn = options.waitForTurn();
     if (turn !== undefined) await turn;

@@ -1,10 +1,11 @@
 // The encoded values that a scan thread leaves to the main thread.
 //
 // The states of a whole day need only the last sample of each Sparkplug metric, so the messages before it are dropped
-// undecoded. The first one stays too, because its time tells whether the end of a query's range divides the block.
+// undecoded. The first one stays too, because a sample that predates its message can lie within an earlier range.
 import { parseSparkplugTopic } from '../../protocols/mapping/sparkplug-topic.ts';
 import { readPayload, type WireMetric } from '../features/schemas/formats/sparkplug/wire.ts';
 import type { ReadingOptions } from './message-reader.ts';
+import type { Selection } from './query.ts';
 import type { DeferredValue } from './scan-job.ts';
 import { isOneBucket } from './states.ts';
 
@@ -23,6 +24,10 @@ interface Entry {
   uses: number;
 }
 
+export function isThinned({ part, grid, fields }: Selection): boolean {
+  return part === 'states' && isOneBucket(grid) && !fields.some((field) => MESSAGE_FIELD.test(field));
+}
+
 export class DeferredValues {
   /** Whether messages are dropped, so that a longer block needs hardly more decoding. */
   readonly isThinning: boolean;
@@ -33,9 +38,8 @@ export class DeferredValues {
   readonly #lastByTopic = new Map<string, Map<MetricKey, Entry>>();
   #bytes = 0;
 
-  constructor({ selection: { part, grid, fields }, clip }: ReadingOptions) {
-    const isOfMetrics = !fields.some((field) => MESSAGE_FIELD.test(field));
-    this.isThinning = part === 'states' && isOneBucket(grid) && isOfMetrics;
+  constructor({ selection, clip }: ReadingOptions) {
+    this.isThinning = isThinned(selection);
     this.#thinsUntilMs = this.isThinning
       ? (clip?.toMs ?? Number.POSITIVE_INFINITY)
       : Number.NEGATIVE_INFINITY;

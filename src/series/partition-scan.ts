@@ -6,6 +6,7 @@
 import type { Partition, SpanProgress } from '../../protocols/port/index.ts';
 import { type Block, isOutside, type Offsets, subtract } from './block.ts';
 import { decodeRecords } from './decode.ts';
+import { isThinned } from './deferred-values.ts';
 import type { Extract } from './extracts/store.ts';
 import { findPredecessorEnd } from './predecessor-end.ts';
 import type { RunningQuery } from './running-query.ts';
@@ -237,7 +238,7 @@ export class PartitionScan {
         partition,
         selection,
         guidOf: (id) => query.engine.hub.schemas.byId(id)?.guid ?? '',
-        mayRead: (mqttTopic) => query.mayRead(mqttTopic, topic),
+        isNeeded: (mqttTopic) => query.mayRead(mqttTopic, topic) || query.endsHeldValues(mqttTopic, topic),
         isStopped: () => query.isStopped(),
         waitForTurn: () => query.waitForTurn(),
       });
@@ -251,14 +252,19 @@ export class PartitionScan {
       if (decoded.outage !== undefined) query.result.markPartial('unavailable', decoded.outage);
       else if (!isClipped) this.#keep(this.#decodedKey, block, decoded.isFinal ? undefined : PROVISIONAL_MS);
     } else if (!isClipped) this.#keep(this.#sharedKey, block);
-    return this.#use(block);
+    return this.#use(block, isClipped);
   }
 
   /** Adds a block to the result. If the range ends within one of its buckets, returns the piece to scan instead. */
-  async #use(block: Block): Promise<Piece[]> {
+  async #use(block: Block, isClipped = false): Promise<Piece[]> {
     const query = this.#query;
     if (isOutside(block, query.recordRange)) return [];
-    if (await query.add(block.buckets!, this.partition.topic, block.start < this.#predecessorEnd)) return [];
+    const { toMs } = query.options.range;
+    // The last message before the end of the range may have been dropped for a later one.
+    const lacksSamples =
+      !isClipped && isThinned(query.selection) && block.minMs < toMs && toMs <= block.maxMs;
+    const isBeforeRemoval = block.start < this.#predecessorEnd;
+    if (!lacksSamples && (await query.add(block.buckets!, this.partition.topic, isBeforeRemoval))) return [];
     return [{ start: Math.max(block.start, this.#start), end: block.end, isClipped: true }];
   }
 

@@ -5,6 +5,7 @@ import { ownerOf, resourceOwner } from '../../protocols/access/owners.ts';
 import { type Predecessor, predecessorOf } from '../../protocols/mapping/own-history.ts';
 import { intersects } from '../../protocols/mapping/pattern.ts';
 import { filterPattern } from '../../protocols/mapping/reach.ts';
+import { parseSparkplugTopic, siblingTopic } from '../../protocols/mapping/sparkplug-topic.ts';
 import { matchesAny } from '../../protocols/mapping/topic-filter.ts';
 import type {
   Partition,
@@ -119,6 +120,21 @@ export class RunningQuery {
     return !access.enforced || access.allowsMqtt(this.options.principal, 'read', mqttTopic, kafkaTopic);
   }
 
+  /** Whether the topic has births or deaths that can end a value which the caller may read. */
+  endsHeldValues(mqttTopic: string, kafkaTopic: string): boolean {
+    const parts = this.selection.part === 'states' ? parseSparkplugTopic(mqttTopic) : undefined;
+    if (parts?.kind !== 'BIRTH' && parts?.kind !== 'DEATH') return false;
+    const { access } = this.engine.hub;
+    if (!access.enforced || this.selection.filters.includes(mqttTopic)) return true;
+    const devices = { ...parts, owner: 'D', device: '/+' } as const;
+    return (['DATA', 'BIRTH'] as const).some(
+      (kind) =>
+        this.mayRead(siblingTopic(parts, kind), kafkaTopic) ||
+        (parts.owner === 'N' &&
+          access.allowsSubscription(this.options.principal, siblingTopic(devices, kind))),
+    );
+  }
+
   /** Whether the caller has lost a schema that decoded the block, or has gained one that was missing. */
   hasChangedSchema({ schemas: used }: Block): boolean {
     const { schemas } = this.engine.hub;
@@ -152,7 +168,7 @@ export class RunningQuery {
 
   /** A birth or death is never output. It ends held values even if the caller may not read its message. */
   #isVisible({ topic, field, kind, source }: Column, kafkaTopic: string, isBeforeRemoval: boolean): boolean {
-    if (kind === 'lifecycle') return true;
+    if (kind === 'lifecycle') return this.endsHeldValues(topic, kafkaTopic);
     const { selection, accepts } = this.options;
     const isScannedForOthers = source !== undefined || this.selection.filters !== selection.filters;
     return (

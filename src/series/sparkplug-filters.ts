@@ -1,8 +1,16 @@
 // A Sparkplug series is named after its data topic, but also depends on the messages of other topics.
+import { ALL_FIELDS, parseField } from './fields.ts';
 import type { Selection } from './query.ts';
 
 /** After the message type, a filter has at most the levels of the node, the device and `#`. */
 const LEVELS_FROM_TYPE_MAX = 4;
+
+/** The members of a decoded payload that can hold a reading. */
+const MEMBERS: readonly (string | undefined)[] = ['values', 'metrics', 'seq', 'timestamp', 'uuid'];
+
+export function mayBeSparkplugField(field: string): boolean {
+  return field === ALL_FIELDS || MEMBERS.includes(parseField(field)?.[0]);
+}
 
 /** The filters of the messages that the selected series depend on. The same array if they need no others. */
 export function sourceFilters({ filters, part }: Selection): readonly string[] {

@@ -60,11 +60,6 @@ function startsLikeJson(bytes: Buffer, start: number): boolean {
   return bytes[start] === 0x7b || bytes[start] === 0x5b;
 }
 
-export function isLifecycleTopic(topic: string): boolean {
-  const kind = parseSparkplugTopic(topic)?.kind;
-  return kind === 'BIRTH' || kind === 'DEATH';
-}
-
 export class StateWriter {
   readonly #grid: Grid;
   readonly #clip: TimeRange | undefined;

@@ -3,6 +3,7 @@ import type { Partition } from '../../../protocols/port/index.ts';
 import { isInvalidReading } from '../../series/omissions.ts';
 import type { Grid, Selection, TimeRange } from '../../series/query.ts';
 import type { ResultLimits, Series, SeriesResult } from '../../series/result.ts';
+import { mayBeSparkplugField } from '../../series/sparkplug-filters.ts';
 import { type SeriesRequest, TIMEOUT_MS } from '../series/request.ts';
 import { ExecutionError } from './errors.ts';
 import { findArrivals } from './last-values.ts';
@@ -69,8 +70,9 @@ export class Scans {
   }
 
   /** The partitions in which the selector can match Sparkplug messages. @throws AdminError */
-  async sparkplugPartitions({ filters, isEmpty }: Selector): Promise<readonly Partition[]> {
-    return isEmpty ? [] : this.#request.withSparkplug(filters, await this.#request.partitionsOf(filters));
+  async sparkplugPartitions({ filters, fields, isEmpty }: Selector): Promise<readonly Partition[]> {
+    if (isEmpty || !fields.some(mayBeSparkplugField)) return [];
+    return this.#request.withSparkplug(filters, await this.#request.partitionsOf(filters));
   }
 
   /** When each selected topic's last value arrived. @throws AdminError */

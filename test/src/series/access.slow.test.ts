@@ -1,4 +1,5 @@
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { TopicDecoder } from '../../../src/features/schemas/decoding/value-decoder.ts';
 import { registryAt } from '../../helpers/schema-registry.ts';
 import { INT32, sparkplug } from '../../helpers/sparkplug.ts';
 import { basic, PASSWORD } from '../admin/secured-fixture.ts';
@@ -86,6 +87,34 @@ it('shows the values of a Sparkplug birth only to its readers, and ends held val
   expect([await fieldsAt('ann', 2), await fieldsAt('ann', 3)]).toEqual([['values.D'], []]);
   const { body } = await hub.series({ ...query, filter: topicOf('NDATA'), field: '*' }, basic('ann'));
   expect(body.series.map(({ field }) => field)).toEqual(['values.D']);
+  await hub.reload(toml());
+});
+
+it("spends nothing of a user's limits on the births and deaths of machines that it may not read", async () => {
+  const [partition] = await hub.createTopic('hall');
+  const message = (type, node) => ({
+    topic: `hall/spBv1.0/g/${type}/${node}`,
+    timeMs: T0,
+    value: sparkplug({ name: 'T', type: INT32, value: 1 }),
+  });
+  const others = ['bob', 'eve'].flatMap((node) => [message('NBIRTH', node), message('NDEATH', node)]);
+  const death = { ...message('NDEATH', 'ann'), timeMs: T0 + 2000 };
+  await appendReadings(partition, [...others, message('DDATA', 'ann/d'), death]);
+  await hub.reload(toml(mayRead('ann', 'mqtt = "hall/spBv1.0/g/DDATA/ann/d"')));
+  const decode = vi.spyOn(TopicDecoder.prototype, 'toJson');
+  const countAt = async (second) => {
+    const parameters = new URLSearchParams({
+      query: 'mqtt_value{topic=~"hall/.+"}',
+      time: T0 / 1000 + second,
+    });
+    const { body } = await hub.call(`/prometheus/api/v1/query?${parameters}`, { headers: basic('ann') });
+    return body.data.result.length;
+  };
+  expect([await countAt(1), await countAt(2)]).toEqual([1, 0]);
+  expect(new Set(decode.mock.calls.map(([{ mqttTopic }]) => mqttTopic))).toEqual(
+    new Set(['hall/spBv1.0/g/DDATA/ann/d', death.topic]),
+  );
+  decode.mockRestore();
   await hub.reload(toml());
 });
 

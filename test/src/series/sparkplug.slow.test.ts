@@ -174,6 +174,33 @@ it('finds the last sample of each metric without decoding those before it', asyn
   expect(await timeline('NDATA/n', 7)).toBe('0 2 122 242 362 482 599');
 });
 
+it('finds the last sample before a past time when a rebirth reuses its alias', async () => {
+  const { name, send, instant } = await openSite();
+  await send('NBIRTH/n', 0, defined(1));
+  await send('NDATA/n', 1, sample(2));
+  await send('NDATA/n', 2, sample(3));
+  await send('NBIRTH/n', 3, defined(4, { name: 'U' }));
+  await send('NDATA/n', 4, sample(5));
+  await send('NDATA/n', 5, sample(6));
+  for (const fields of ['', ',field=~"values[.][TU]"']) {
+    const values = [];
+    for (let minute = 0; minute < 6; minute++)
+      values.push(await instant(`mqtt_value{topic=~"${name}/.+"${fields}}`, minute));
+    expect(values.join(' ')).toBe('1 2 3 4 5 6');
+  }
+});
+
+it('reads no day of Sparkplug for a field that only other payloads have', async () => {
+  const { name, send, store, instant } = await openSite();
+  await send('NBIRTH/n', 0, defined(1));
+  await store('NDATA/n', 1, Buffer.alloc(1024 * 1024 + 1, 0x08));
+  await store('air', 60, '{"celsius":21}');
+  const decode = vi.spyOn(TopicDecoder.prototype, 'toJson');
+  expect(await instant(`mqtt_value{topic=~"${name}/.+",field="celsius"}`, 61)).toBe('21');
+  expect(decode).not.toHaveBeenCalled();
+  decode.mockRestore();
+});
+
 it('gives the same values from the disk cache', async () => {
   const { name, group, send, timeline } = await openSite({ 'segment.bytes': '1048576' });
   await send('NBIRTH/n', 0, bdSeq(1), defined(1));
