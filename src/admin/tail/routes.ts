@@ -49,7 +49,7 @@ const tailQuery = z.strictObject({
     .meta({
       description: `Start position: ${POSITION_FORMS}. Default: end. Last-Event-ID takes precedence.`,
     }),
-  to: z.literal('end').optional().meta({
+  to: z.enum(['end', 'latest']).optional().meta({
     description: 'Ends the stream once it has reached the present end, for a client that polls.',
   }),
   partition: partitionsQuery,
