@@ -4,7 +4,9 @@ import { once } from 'node:events';
 import { duplexPair } from 'node:stream';
 import { generate } from 'mqtt-packet';
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { nextTurn } from '../../../../../storage/base/event-loop.ts';
 import type { FakePartition } from '../../../../helpers/fake-mqtt-hub.ts';
+import { seededRandom } from '../../../../helpers/faulty-file-system.ts';
 import { publishPacket } from '../../../../helpers/mqtt-operations.ts';
 import type { RawMqtt } from '../../../../helpers/raw-mqtt.ts';
 import { serve } from '../../front-end-fixture.ts';
@@ -61,6 +63,48 @@ it.each([1, 2])('retries large publishes at QoS %i after a temporary fault', asy
 
   await expectPayloads(watcher);
 });
+
+it.each([0, 1, 2, 3])(
+  'stores intact messages in order despite backpressure, a rate limit and failed flushes (seed %i)',
+  async (seed) => {
+    const random = seededRandom(seed);
+    const below = (count: number) => Math.floor(random() * count);
+    const { client, hub } = await serve({
+      publishRateMax: seed % 2 === 0 ? 0 : 5,
+      receiveMaximum: seed % 4 < 2 ? 1024 : 3,
+      // The clock runs faster than the sockets.
+      qos0LagMaxMs: 0,
+    });
+    const partition = hub.topics.getOrCreate('a').partitions[0] as FakePartition;
+    const device = await client(5, { keepalive: 0 });
+    const watcher = await subscribe(await client(5, { keepalive: 0 }), 'a');
+    hub.flushMode = 'manual';
+    const payloads = Array.from({ length: 30 }, () => PAYLOADS[below(PAYLOADS.length)]!);
+    let input = Buffer.concat(
+      payloads.map((payload, index) =>
+        device.encode(publishPacket('a', { qos: 1 + below(2), messageId: index + 1, payload })),
+      ),
+    );
+
+    let isDone = false;
+    const delivered = expectPayloads(watcher, payloads).finally(() => {
+      isDone = true;
+    });
+    for (; !isDone && !device.ended; await nextTurn()) {
+      const length = below(2) === 0 ? below(10_000) : below(150_000);
+      if (input.length > 0) device.send(input.subarray(0, length));
+      input = input.subarray(length);
+      partition.rejection =
+        below(25) === 0 ? { refused: 'disk-full', message: 'the disk is full' } : undefined;
+      if (partition.rejection !== undefined) partition.fail(partition.rejection);
+      else if (below(4) === 0) partition.flush();
+      if (below(3) === 0) hub.clock.advance(100);
+    }
+
+    expect(device.ended).toBe(false);
+    await delivered;
+  },
+);
 
 it('keeps the retained messages and the will of a closed connection', async () => {
   const { client, raw } = await serve();
