@@ -1,7 +1,9 @@
 // Records become Parquet files, which another implementation reads back.
+import { parquetMetadata } from 'hyparquet';
 import { expect, it } from 'vitest';
 import { DayFiles } from '../../../../src/features/sinks/writers/parquet/day-files.ts';
 import { pack, unpack } from '../../../../src/features/sinks/writers/parquet/packed-records.ts';
+import { Rows } from '../../../../src/features/sinks/writers/parquet/rows.ts';
 import { parquetRows } from '../../../helpers/parquet-files.ts';
 import { readSink, SOURCE, sinkRecord, TIME_MS } from '../../../helpers/sink-writer.ts';
 
@@ -110,6 +112,8 @@ it.each([
   ['boolean', '1', true],
   ['string', '12345678901234567890', '12345678901234567890'],
   ['string', '{"id": [9007199254740993]}', '{"id":[9007199254740993]}'],
+  ['string', '1.10', '1.10'],
+  ['string', '[0.0000001, -0, 2.0]', '[0.0000001,-0,2.0]'],
   ['string', '"\\u0000😀"', '\0😀'],
   ['timestamp', '"2027-01-08T10:00:00+01:00"', new Date('2027-01-08T09:00:00Z')],
   ['timestamp', '1799400000.5', new Date(1_799_400_000_500)],
@@ -127,6 +131,7 @@ it.each([
   ['int64', '""'],
   ['int64', 'true'],
   ['double', '9007199254740993'],
+  ['double', '9007199254740993.0'],
   ['double', '1e999'],
   ['double', '1e-999'],
   ['double', '"0x10"'],
@@ -134,10 +139,57 @@ it.each([
   ['boolean', '2'],
   ['string', '"\\ud800"'],
   ['timestamp', '12345'],
+  ['timestamp', '"2027-01-08T10:00:00.1234567891Z"'],
+  ['timestamp', '1799400000.1234567891'],
+  ['timestamp', '"9999-12-31T23:59:59.9999999Z"'],
+  ['timestamp', '"0001-01-01T00:00:00Z"'],
   ['timestamp', '"2027-02-30T00:00:00Z"'],
 ])('rejects for a column of %s the value %s', async (type, json) => {
   const summary = `a value does not fit the ${type} column "v"`;
   await expect(cell(type, json)).rejects.toMatchObject({ code: 'rejected', offset: 0, summary });
+});
+
+it.each([
+  ['"2027-01-08T10:20:00.123456789+01:00"', 1_799_400_000_123_456_789n],
+  ['"2027-01-08T09:20:00.9999999Z"', 1_799_400_000_999_999_900n],
+  ['"2027-01-08 09:20:00.123456789000 UTC"', 1_799_400_000_123_456_789n],
+  ['"2262-01-01T00:00:00.000000001Z"', 9_214_646_400_000_000_001n],
+  ['"1969-12-31T23:59:59.000000001Z"', -999_999_999n],
+  ['"20270108092000.1234567"', 1_799_400_000_123_456_700n],
+  ['20270108092000123', 1_799_400_000_123_000_000n],
+  ['1799400000.1234567', 1_799_400_000_123_456_700n],
+  ['1799400000123.4568', 1_799_400_000_123_456_800n],
+  ['1799400000123456', 1_799_400_000_123_456_000n],
+  ['1799400000123456789', 1_799_400_000_123_456_789n],
+  ['1.799400000123456789e9', 1_799_400_000_123_456_789n],
+  ['0', 0n],
+])('keeps every digit of the time %s', (json, expected) => {
+  const columns = [{ name: 'v', from: 'value.v', type: 'timestamp' }];
+  const rows = [];
+  new Rows(readSink({ url: 'file:///lake', columns }).config!.broker.sinks![0]!.target).forEach(
+    sinkRecord(0, `{"v":${json}}`),
+    SOURCE,
+    (row) => rows.push(row),
+  );
+  expect(rows).toEqual([[expected]]);
+});
+
+it('keeps JSON with invalid UTF-8 out of the text columns, where it would make the file unreadable', async () => {
+  const values = ['22ff22', '22eda08022', '22c08022'].map((hex) => Buffer.from(hex, 'hex'));
+  const rows = await encode({}, ...values.map((value, offset) => sinkRecord(offset, value)));
+  expect(rows.map((row) => [row.value, row.value_text])).toEqual(Array(3).fill([null, null]));
+});
+
+// The writer keeps the bounds of every row group in memory, whole, until the file ends.
+it.each([
+  [['a', 'b'], 'b'],
+  [['a', 'b'.repeat(100_000)], undefined],
+  [['😀', 'b'.repeat(100_000)], undefined],
+])('has bounds only for short strings %#', (values, max) => {
+  const { files, add } = filesFor({ columns: [{ name: 'v', from: 'value' }] });
+  add(values.map((value, offset) => sinkRecord(offset, value)));
+  const [{ columns }] = parquetMetadata(files.finish()[0].bytes.buffer).row_groups;
+  expect(columns[0].meta_data.statistics).toMatchObject({ null_count: 0n, max_value: max });
 });
 
 it('reads a time without a zone in time_zone', async () => {

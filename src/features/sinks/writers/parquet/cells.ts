@@ -9,7 +9,10 @@ export type Cell = Uint8Array | string | number | bigint | boolean | null;
 export class Misfit extends Error {}
 
 const DECIMAL = /^\s*([+-]?)(?=\.?\d)(\d*)(?:\.(\d*))?(?:e([+-]?\d+))?\s*$/i;
-const INTEGER = /^\s*[+-]?\d+\s*$/;
+const INTEGER = /^\s*([+-]?\d+)(?:\.0*)?\s*$/;
+const SECOND_FRACTION = /(?::\d\d:\d\d|^\d{14})\.(\d+)/;
+/** The powers of ten that convert seconds, milliseconds, microseconds and nanoseconds to nanoseconds. */
+const UNIX_SCALES = [9, 6, 3, 0];
 /** The decoders write these as strings, because JSON lacks them. */
 const NOT_FINITE = /^(?:NaN|-?Infinity)$/;
 const NUMBER_LENGTH_MAX = 1100;
@@ -40,21 +43,36 @@ export function cellOf(text: string, type: ParquetColumn['type'], zone: LocalZon
     case 'timestamp': {
       const timeMs = parseTime(text, zone, recordMs);
       if (typeof timeMs !== 'number') throw new Misfit([timeMs.message, timeMs.hint ?? []].flat().join('; '));
-      const wholeMs = Math.floor(timeMs);
-      return BigInt(wholeMs) * 1000n + BigInt(Math.round((timeMs - wholeMs) * 1000));
+      return (
+        nanosecondsOf(text, timeMs) ?? misfit(text, 'is not a time from 1678 to 2261 in whole nanoseconds')
+      );
     }
   }
 }
 
-function int64Of(text: string): bigint | undefined {
+/** Takes the fraction from the text, because `timeMs` has lost some of its digits. */
+function nanosecondsOf(text: string, timeMs: number): bigint | undefined {
+  const unixTime = Number(text);
+  const scale = UNIX_SCALES.find((scale) => Math.abs(unixTime * 10 ** (scale - 6) - timeMs) < 1);
+  if (scale !== undefined) return int64Of(text, scale);
+  const fraction = int64Of(`0.${SECOND_FRACTION.exec(text)?.[1] ?? ''}`, 9);
+  if (fraction === undefined) return undefined;
+  return asInt64(BigInt(Math.round(timeMs - Number(fraction) / 1e6)) * 1_000_000n + fraction);
+}
+
+/** @param scale the power of ten by which the number is multiplied */
+function int64Of(text: string, scale = 0): bigint | undefined {
   const match = text.length > NUMBER_LENGTH_MAX ? null : DECIMAL.exec(text);
   if (match === null) return undefined;
   const [, sign, whole = '', fraction = '', exponent = 0] = match;
   const digits = (whole + fraction).replace(/^0+/, '');
   if (digits === '') return 0n;
-  const length = digits.length - fraction.length + Number(exponent);
+  const length = digits.length - fraction.length + Number(exponent) + scale;
   if (length < 1 || length > INT64_DIGITS || /[1-9]/.test(digits.slice(length))) return undefined;
-  const value = BigInt(sign + digits.slice(0, length).padEnd(length, '0'));
+  return asInt64(BigInt(sign + digits.slice(0, length).padEnd(length, '0')));
+}
+
+function asInt64(value: bigint): bigint | undefined {
   return BigInt.asIntN(64, value) === value ? value : undefined;
 }
 
@@ -65,9 +83,8 @@ function doubleOf(text: string): number | undefined {
   const value = Number(text);
   if (match === null || !Number.isFinite(value)) return undefined;
   if (value === 0) return /[1-9]/.test(`${match[2]}${match[3] ?? ''}`) ? undefined : value;
-  return !Number.isSafeInteger(value) && INTEGER.test(text) && BigInt(text) !== BigInt(value)
-    ? undefined
-    : value;
+  const integer = Number.isSafeInteger(value) ? undefined : INTEGER.exec(text)?.[1];
+  return integer !== undefined && BigInt(integer) !== BigInt(value) ? undefined : value;
 }
 
 function misfit(text: string, problem: string): never {

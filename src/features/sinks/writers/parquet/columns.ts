@@ -3,7 +3,7 @@ import type { ParquetColumn, ParquetTarget } from '../../../../../protocols/port
 
 export type Layout = Pick<ParquetTarget, 'columns' | 'rowsFrom' | 'timeZone'>;
 
-/** A record's own time has milliseconds, which take less space than the microseconds of a `timestamp`. */
+/** A record's own time has milliseconds, which take less space than the nanoseconds of a `timestamp`. */
 export type FileType = ParquetColumn['type'] | 'timestamp(ms)' | 'binary';
 
 export interface FileColumn {

@@ -24,6 +24,8 @@ const EXPANSION_BYTES_MAX = 16 * MIB;
 
 /** Long enough for the bounds of MQTT topics to differ. */
 const BOUND_BYTES_MAX = 64;
+/** The bounds of every row group stay in memory, whole, until the file ends. */
+const BOUNDED_LENGTH_MAX = 512;
 const SURROGATE = /[\ud800-\udfff]/;
 
 type SchemaElement = ConstructorParameters<typeof ParquetWriter>[0]['schema'][number];
@@ -34,7 +36,7 @@ const ELEMENTS: Readonly<Record<FileType, Omit<SchemaElement, 'name'>>> = {
   boolean: { type: 'BOOLEAN' },
   int64: { type: 'INT64' },
   double: { type: 'DOUBLE' },
-  timestamp: { type: 'INT64', logical_type: { type: 'TIMESTAMP', isAdjustedToUTC: true, unit: 'MICROS' } },
+  timestamp: { type: 'INT64', logical_type: { type: 'TIMESTAMP', isAdjustedToUTC: true, unit: 'NANOS' } },
   'timestamp(ms)': {
     type: 'INT64',
     logical_type: { type: 'TIMESTAMP', isAdjustedToUTC: true, unit: 'MILLIS' },
@@ -182,22 +184,27 @@ export class DayFiles {
 }
 
 /**
- * The library's own comparisons would take a quarter of the thread's time. Whole payloads, which are bytes, get no bounds.
+ * The library's own comparisons would take a quarter of the thread's time. Bytes and long strings get no bounds.
  * Undefined if a string has a surrogate, because JavaScript then sorts differently from UTF-8.
  */
 function textStatistics(cells: readonly Cell[]) {
-  let nulls = 0;
+  let [nulls, hasLong, hasSurrogate] = [0, false, false];
   let [min, max, last]: (string | undefined)[] = [];
   for (const cell of cells) {
     if (cell === null) nulls++;
     else if (typeof cell === 'string' && cell !== last) {
-      if (SURROGATE.test(cell)) return undefined;
+      hasLong ||= cell.length > BOUNDED_LENGTH_MAX;
+      hasSurrogate ||= !hasLong && SURROGATE.test(cell);
       if (min === undefined || cell < min) min = cell;
       if (max === undefined || cell > max) max = cell;
       last = cell;
     }
   }
-  return { null_count: BigInt(nulls), ...(min !== undefined && { min_value: min, max_value: max! }) };
+  if (hasSurrogate && !hasLong) return undefined;
+  return {
+    null_count: BigInt(nulls),
+    ...(min !== undefined && !hasLong && { min_value: min, max_value: max! }),
+  };
 }
 
 function tooLarge(): RecordRejected {

@@ -25,6 +25,8 @@ import type { Layout } from './columns.ts';
 
 /** Without a match, every number has at most 15 digits, and a double gives the same digits back. */
 const LONG_NUMBER = /\d[\d.]{15}|\d[eE]/;
+/** JSON.stringify would write these short numbers differently: 1.10, 0.0000001 and -0. */
+const RESPELLED_NUMBER = /\.\d*0(?!\d)|0\.0{6}|-0(?![.\d])/;
 
 const ANY_JSON = compileRules({});
 
@@ -35,6 +37,7 @@ class Document {
   readonly root: unknown;
   readonly #text: string;
   #hasLongNumber: boolean | undefined;
+  #hasRespelledNumber: boolean | undefined;
   #exactRoot: unknown;
 
   /** @throws SyntaxError */
@@ -43,12 +46,17 @@ class Document {
     this.root = JSON.parse(text);
   }
 
-  /** A string's content, or the JSON text of any other field, with every digit. Null if the field is null or missing. */
-  textAt(path: readonly string[], field: unknown): string | null {
+  /**
+   * A string's content, or the JSON text of any other field, with every digit. Null if the field is null or missing.
+   * @param keepsSpelling whether the text itself is stored
+   */
+  textAt(path: readonly string[], field: unknown, keepsSpelling: boolean): string | null {
     if (field === undefined || field === null) return null;
     if (typeof field === 'string') return field;
     this.#hasLongNumber ??= LONG_NUMBER.test(this.#text);
-    if (!this.#hasLongNumber || typeof field === 'boolean') return JSON.stringify(field);
+    if (keepsSpelling) this.#hasRespelledNumber ??= RESPELLED_NUMBER.test(this.#text);
+    const needsSource = this.#hasLongNumber || (keepsSpelling && this.#hasRespelledNumber);
+    if (!needsSource || typeof field === 'boolean') return JSON.stringify(field);
     this.#exactRoot ??= JSON.parse(this.#text, (_name, value, context?: { source: string }) =>
       typeof value === 'number' ? rawJSON(context!.source) : value,
     );
@@ -140,7 +148,7 @@ export class Rows {
     const document = this.#document(record, 'value')!;
     const field = fieldOf(document.root, path);
     const json = Buffer.from(
-      typeof field === 'string' ? JSON.stringify(field) : `${document.textAt(path, field)}`,
+      typeof field === 'string' ? JSON.stringify(field) : `${document.textAt(path, field, true)}`,
     );
     if (isJsonb(json)) return json;
     throw rejection(record, 'value has an element with a NUL, an unpaired surrogate or an excessive number');
@@ -196,7 +204,7 @@ export class Rows {
           Math.abs(field) <= Number.MAX_SAFE_INTEGER
         )
           return field;
-        text = document?.textAt(path, field) ?? null;
+        text = document?.textAt(path, field, type === 'string') ?? null;
       }
     }
     try {
