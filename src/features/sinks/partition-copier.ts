@@ -622,9 +622,12 @@ export class PartitionCopier {
       if (pending === undefined && offset >= partition.logStartOffset)
         throw unreadable(partition, `offset ${offset} is not available yet`);
       const [record] = (await pending?.peek(1, 0))?.records ?? [];
-      // Compaction has removed the record, or the sink's filters exclude it.
-      if (record?.offset !== offset) undelivered.finish(offset, 'lost');
-      else {
+      if (record?.offset !== offset) {
+        // Unless `where` excludes the record, compaction has removed it, or the MQTT filters have changed.
+        const filtered = pending?.consume(offset + 1) ?? 0;
+        status.counters.filtered += filtered;
+        undelivered.finish(offset, filtered > 0 ? 'delivered' : 'lost');
+      } else {
         const error = await this.#sender.resend(writer, { records: [record], nextOffset: this.#offset });
         if (error === undefined) {
           if (uncommitted === undefined) this.#redeliver(offset);

@@ -53,7 +53,7 @@ export function writerContext(
     clusterId: hub.cluster.clusterId,
     clock: hub.clock,
     log: hub.log,
-    restoredAtMs: hub.settings.restore?.timeMs,
+    restore: hub.settings.restore,
     hasUsed: (location) => table?.hasUsed(sink.name, location) ?? false,
     openStore: (target) => services.openStore(target, sink.timeoutMs),
   };

@@ -105,7 +105,7 @@ export class Undelivered {
     return records.map(({ offset }) => offset);
   }
 
-  /** Ends a record, because the target has accepted it or the log lacks it. */
+  /** Ends a record, because the target has accepted it or does not need it, or because the log lacks it. */
   finish(offset: number, as: 'delivered' | 'lost'): void {
     if (this.#records.delete(offset) && as === 'lost') this.#onLost(offset);
     this.#due.delete(offset);

@@ -2,6 +2,7 @@
 // letters, so a writer makes one attempt per call.
 import type {
   Clock,
+  LastRestore,
   Logger,
   ParquetTarget,
   SinkOptions,
@@ -17,8 +18,7 @@ export interface WriterContext {
   readonly clusterId: string;
   readonly clock: Clock;
   readonly log: Logger;
-  /** When the hub was last restored from a backup. */
-  readonly restoredAtMs?: number | undefined;
+  readonly restore?: LastRestore | undefined;
   /** Whether the sink has stored a cursor at this {@link FileTarget.location}. */
   hasUsed(location: string): boolean;
   openStore(target: ParquetTarget): Promise<ObjectStore>;

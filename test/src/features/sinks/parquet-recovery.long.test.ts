@@ -1,5 +1,5 @@
 // A Parquet sink through a restore and a failover. test/interop/parquet-faults.ts kills hubs at random.
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { DirectoryTarget } from '../../../../src/backup/targets/directory.ts';
@@ -10,7 +10,7 @@ import { kafkajsOn } from '../../../helpers/kafka-clients.ts';
 import { rowsOf } from '../../../helpers/parquet-files.ts';
 import { eventually } from '../../../helpers/wait.ts';
 import { captureCommand } from '../../cli/run-command.ts';
-import { publish } from './sink-hub.ts';
+import { publish, reloadSinks } from './sink-hub.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 
@@ -32,7 +32,7 @@ function setUp() {
   const toml = `[[sink]]\nname = "lake"\ntopics = ["plant"]\nurl = "file://${lake}"\nretry_delay_max = "100ms"\n`;
   const values = async () =>
     (await rowsOf(lake, 'plant')).map(({ value }) => Number(value)).sort((a, b) => a - b);
-  return { path, toml, values };
+  return { path, lake, toml, values };
 }
 
 it.each(['', '--skip-offsets 0'])(
@@ -67,6 +67,86 @@ it.each(['', '--skip-offsets 0'])(
     );
   },
 );
+
+it.each([
+  ['has written nothing', []],
+  ['has written', ['7']],
+])('writes each record once if a restore of an older backup came first, and %s', async (_title, written) => {
+  const { path, toml, values } = setUp();
+  const original = await startHub(path, SMALL + toml);
+  onTestFinished(() => original.stop());
+  const restore = async (name: string) => {
+    mkdirSync(join(path, name));
+    await command(original, `restore ${join(path, `${name}.tar`)} ${join(path, name, 'data')}`);
+    const copy = await startHub(join(path, name), SMALL + toml);
+    onTestFinished(() => copy.stop());
+    return copy;
+  };
+  await publish(original.broker.hub, 'plant', ['1', '2']);
+  await command(original, `backup ${join(path, 'older.tar')}`);
+  await publish(original.broker.hub, 'plant', ['3']);
+  await command(original, `backup ${join(path, 'newer.tar')}`);
+  await publish(original.broker.hub, 'plant', ['4']);
+  await flush(original);
+  await publish(original.broker.hub, 'plant', ['5', '6']);
+  await command(original, `backup ${join(path, 'newest.tar')}`);
+  await original.stop();
+
+  const older = await restore('older');
+  await eventually(() => expect(older.broker.sinks!.positions('lake')).toMatchObject([{ offset: 2 }]));
+  if (written.length > 0) {
+    await publish(older.broker.hub, 'plant', written);
+    await flush(older);
+  }
+  await older.stop();
+  for (const name of ['newer', 'newest']) {
+    const copy = await restore(name);
+    await flush(copy);
+    await copy.stop();
+  }
+  expect(await values()).toEqual([1, 2, 3, 4, 5, 6, ...written.map(Number)]);
+});
+
+it('lets the original continue after a restored copy has written its waiting records', async () => {
+  const { path, toml, values } = setUp();
+  const [archive, restored] = [join(path, 'hub.tar'), join(path, 'restored')];
+  const original = await startHub(path, SMALL + toml);
+  onTestFinished(() => original.stop());
+  await publish(original.broker.hub, 'plant', ['1']);
+  await flush(original);
+  await publish(original.broker.hub, 'plant', ['2']);
+  await command(original, `backup ${archive}`);
+  await publish(original.broker.hub, 'plant', ['3']);
+  mkdirSync(restored);
+  await command(original, `restore ${archive} ${join(restored, 'data')}`);
+  const copy = await startHub(restored, SMALL + toml);
+  onTestFinished(() => copy.stop());
+  await publish(copy.broker.hub, 'plant', ['4']);
+  await flush(copy);
+  await copy.stop();
+
+  const advice = 'sinks reset lake --to shift:0';
+  await eventually(async () => expect(await command(original, 'sinks flush lake')).toContain(advice));
+  await command(original, advice);
+  await flush(original);
+  expect(await values()).toEqual([1, 2, 3, 4]);
+});
+
+it('starts in a cluster only after its upgrade', async () => {
+  const { lake, toml, values } = setUp();
+  const cluster = await startCluster({ toml: SMALL });
+  onTestFinished(() => cluster.stop());
+  await cluster.lowerFeatureLevel();
+  const node = cluster.node(1);
+  await publish(node.broker.hub, 'plant', ['1']);
+  for (const { broker } of cluster.nodes) await reloadSinks(broker, toml);
+  await eventually(async () => expect(await command(node, 'status')).toContain('higher feature level'));
+  expect(await command(node, 'sinks flush lake')).toContain('higher feature level');
+  expect(readdirSync(lake)).toEqual([]);
+  await command(node, 'cluster upgrade');
+  await flush(node);
+  expect(await values()).toEqual([1]);
+});
 
 it('omits aborted transactions, and keeps the rows of a topic that is created again', async () => {
   const { path, toml, values } = setUp();

@@ -125,6 +125,25 @@ it('gives up rejected records without splitting the file, and writes a redriven 
   expect((await rowsOf(lakeOf('typed'), 'typed')).map(({ n }) => n)).toEqual([1n, 2n, 3n, null, 5n]);
 });
 
+it('counts a redriven record that where excludes as filtered, and not as lost', async () => {
+  await write('narrowed', '{"n":"x"}', '{"n":1}');
+  const columns = 'columns = [{ name = "n", from = "value.n", type = "int64" }]';
+  await run('narrowed', columns);
+  await flush('narrowed');
+  await run('narrowed', `${columns}\nwhere = "n > 0"`);
+  await until('narrowed', { state: 'running', givenUp: 1 });
+  await command('sinks redrive narrowed');
+  await until('narrowed', { givenUp: 0, lag: 0 });
+  expect(viewOf(node.broker, 'narrowed')).toMatchObject({ filtered: 1, undismissed: { lost: 0 } });
+});
+
+it('keeps a topic with the name of the state folder apart from it', async () => {
+  await write('_polylog', '1');
+  await run('clash', NUMBERS, undefined, '_polylog');
+  await flush('clash');
+  expect(filesOf(lakeOf('clash'), 'topic+_polylog')).toHaveLength(1);
+});
+
 it('holds records while it accepts none, and stores those before them', async () => {
   await write('held', '1', ...Array(20).fill('x'));
   await run('held', NUMBERS);

@@ -4,21 +4,11 @@ import { freeBuffer } from '../../../../../storage/base/free-buffer.ts';
 import { sum } from '../../../../../storage/base/sum.ts';
 import { type SourcePartition, WriterFenced } from '../../writer.ts';
 import { type Archive, STATE_FOLDER, STATE_VERSION } from './archive.ts';
+import type { Position } from './position.ts';
 
 const NUMBER_DIGITS = 12;
 const ENTRY_NAME = new RegExp(`/(\\d{${NUMBER_DIGITS}})$`);
 const NEWLINE = 0x0a;
-
-export interface Position {
-  /** The next offset to write. Null until one is stored. */
-  readonly offset: number | null;
-  /** No row has this offset or a higher one. */
-  readonly writtenEnd: number;
-  /** The given-up records that the latest redrive wrote. */
-  readonly resent: readonly number[];
-  /** When the writer's hub was restored, or 0. */
-  readonly restoredAtMs: number;
-}
 
 export interface DayFile {
   /** As YYYY-MM-DD. */
@@ -152,6 +142,6 @@ export class Journal {
 
 /** A store's names start with a letter, a digit or `_`, and have at most 200 characters. No topic has a `+`. */
 function folderOf(topic: string): string {
-  if (/^\w.{0,199}$/.test(topic)) return topic;
+  if (/^\w.{0,199}$/.test(topic) && topic !== STATE_FOLDER) return topic;
   return `topic+${topic.slice(0, 190)}${topic.length > 190 ? `/topic+${topic.slice(190)}` : ''}`;
 }

@@ -17,12 +17,12 @@ import { Archive } from './archive.ts';
 import type { Cell } from './cells.ts';
 import { type FileType, fileColumnsOf } from './columns.ts';
 import { Encoder } from './encoder.ts';
-import { Journal, type Position } from './journal.ts';
+import { Journal } from './journal.ts';
+import { ownPosition, type Position } from './position.ts';
 import { Rows } from './rows.ts';
 
 const PREVIEW_ROWS_MAX = 10;
 const PREVIEW_LENGTH_MAX = 200;
-const NO_POSITION = { offset: null, writtenEnd: 0, resent: [] };
 
 export class ParquetWriter implements SinkWriter {
   /** Packing a batch takes the main thread, so it is kept below a millisecond. */
@@ -43,24 +43,27 @@ export class ParquetWriter implements SinkWriter {
     this.usesKeyFields = target.columns.some(({ from }) => from.part === 'key' && from.path.length > 0);
     this.files = {
       location: hash('sha256', `${target.endpoint ?? ''} ${target.url}`).slice(0, 12),
-      writtenEnd: async (source, signal) =>
-        (await new Journal(this.#archive, source).read(signal))?.position.writtenEnd ?? 0,
+      writtenEnd: async (source, signal) => {
+        const last = await new Journal(this.#archive, source).read(signal);
+        return ownPosition(last?.position, context.restore, source).writtenEnd;
+      },
     };
   }
 
   async open(source: SourcePartition, signal: AbortSignal, isKnown = false): Promise<PartitionWriter> {
     const [archive, encoder] = [this.#archive, this.#encoder];
-    const { restoredAtMs = 0 } = this.#context;
+    const { restore, sink } = this.#context;
     await archive.claim(isKnown || this.#context.hasUsed(this.files.location), signal);
     const journal = new Journal(archive, source);
     const last = await journal.read(signal);
     if (isKnown && last === undefined)
       throw archive.missing(`the position of ${source.topic}-${source.partition}`);
-    if (isKnown && last!.position.restoredAtMs > restoredAtMs)
+    let position = ownPosition(last?.position, restore, source);
+    if (isKnown && last!.position.restoredAtMs > position.restoredAtMs)
       throw new TargetOutage(
-        `A restored copy of this hub has taken over ${archive.url}. Stop one of the two, or give this sink another url.`,
+        `A restored copy of this hub has taken over ${archive.url}. Stop this hub, or give this sink another url. ` +
+          `To continue here, stop the copy for good and run \`polylog sinks reset ${sink.name} --to shift:0\`.`,
       );
-    let position: Position = { ...(last?.position ?? NO_POSITION), restoredAtMs };
     await journal.takeOver(last, position, signal);
 
     let addedEnd = 0;
@@ -71,11 +74,11 @@ export class ParquetWriter implements SinkWriter {
     };
     const commit = async (offset: number, resent: readonly number[], signal: AbortSignal): Promise<void> => {
       const next: Position = {
+        ...position,
         offset,
         // The cursor moves back only if the log has lost its tail, whose offsets may then be used again.
         writtenEnd: Math.min(offset, Math.max(position.writtenEnd, addedEnd)),
         resent: resent.length > 0 ? resent : position.resent.filter((each) => each < offset),
-        restoredAtMs,
       };
       addedEnd = 0;
       await journal.commit(next, await encoder.finish(), signal);
@@ -129,7 +132,7 @@ function previewOf(cell: Cell, type: FileType): string | null {
       PREVIEW_LENGTH_MAX,
     );
   }
-  const timeMs = Number(cell) / (type === 'timestamp' ? 1000 : 1);
+  const timeMs = Number(cell) / (type === 'timestamp' ? 1e6 : 1);
   const isTime = type.startsWith('timestamp') && Math.abs(timeMs) <= DATE_MS_MAX;
   return isTime ? new Date(timeMs).toISOString() : String(cell).slice(0, PREVIEW_LENGTH_MAX);
 }
