@@ -50,7 +50,8 @@ const tailQuery = z.strictObject({
       description: `Start position: ${POSITION_FORMS}. Default: end. Last-Event-ID takes precedence.`,
     }),
   to: z.enum(['end', 'latest']).optional().meta({
-    description: 'Ends the stream once it has reached the present end, for a client that polls.',
+    description:
+      'Ends the stream once each partition has reached its present end or sent an error, for a client that polls.',
   }),
   partition: partitionsQuery,
   ...filterQueries,

@@ -78,6 +78,7 @@ export class Tail {
   #timer: Timer | undefined;
   #lastWriteAtMs: number;
   #isEnded = false;
+  #isIncomplete = false;
   #isAuthorized = true;
 
   /** @param onEnded called once when the tail ends for any reason */
@@ -142,8 +143,12 @@ export class Tail {
         this.#sendEvent('skipped', JSON.stringify({ partition: partitionIndex, fromOffset, toOffset }));
         this.#advance(partitionIndex, toOffset);
       },
-      onError: (code, message) =>
-        this.#sendEvent('error', JSON.stringify({ partition: partitionIndex, code, message })),
+      onError: (code, message) => {
+        this.#sendEvent('error', JSON.stringify({ partition: partitionIndex, code, message }));
+        // The tailer retries without a limit. The position stays, so that the next request retries instead.
+        if (this.#options.remainingEnds?.delete(partitionIndex)) this.#isIncomplete = true;
+        this.#endIfFinished();
+      },
     });
     this.#tailers.set(partitionIndex, tailer);
   }
@@ -202,9 +207,13 @@ export class Tail {
     const { position, remainingEnds } = this.#options;
     position.set(partition, offset);
     this.#write(text);
-    if (remainingEnds === undefined) return;
-    if (offset >= (remainingEnds.get(partition) ?? 0)) remainingEnds.delete(partition);
-    if (remainingEnds.size === 0) this.end(REACHED_END);
+    if (offset >= (remainingEnds?.get(partition) ?? 0)) remainingEnds?.delete(partition);
+    this.#endIfFinished();
+  }
+
+  #endIfFinished(): void {
+    if (this.#options.remainingEnds?.size === 0)
+      this.end(this.#isIncomplete ? 'a partition could not be read' : REACHED_END);
   }
 
   async #queueRange(partition: number, cursor: RecordCursor, range: RecordRange): Promise<void> {

@@ -74,18 +74,21 @@ export class Tail {
     const url = queryUrl(this.#query, 'tail', { valueBytesMax: this.#valueBytesMax, from, to: 'end' });
     const response = await request(url, { signal, headers: { 'last-event-id': this.#lastEventId } });
     this.isConnected = true;
-    this.error = undefined;
     this.#polls++;
+    // A partition that fails in every poll must not make the notice flicker.
+    let failure: Error | undefined;
     for await (const events of splitBody(response, '\n\n')) {
       for (const event of events) {
         const [head = '', id = this.#lastEventId, type] = EVENT.exec(event) ?? [];
         const data = event.slice(head.length);
         if (type === 'start' && this.#restartsWith(JSON.parse(data).topicId)) return;
         this.#lastEventId = id;
-        this.#handle(type, data);
+        if (type === 'error') this.error = failure = new Error(JSON.parse(data).message);
+        else this.#handle(type, data);
       }
       this.#keepLatest();
     }
+    this.error = failure;
   }
 
   /** The offsets of a deleted topic do not apply to a new one, which is read from its start. */
@@ -110,7 +113,6 @@ export class Tail {
       const { fromOffset, toOffset } = JSON.parse(data);
       this.deleted += toOffset - fromOffset;
     }
-    if (type === 'error') this.error = new Error(JSON.parse(data).message);
     if (type === 'record') this.#add(data);
   }
 
