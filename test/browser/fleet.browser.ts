@@ -105,6 +105,19 @@ it('lists the pending password changes with their deadlines', async () => {
   await ui.sees('2099', ui.row('pump-8'));
 });
 
+it('removes a device whose session cannot be read', async () => {
+  const devices = [{ name: 'stolen' }];
+  await site.api('device-logins:add', { devices });
+  await ui.page.route('**/mqtt/devices/stolen', (route) => route.fulfill({ status: 503 }), { times: 1 });
+  await ui.open('security');
+  await ui.ask('Delete', ui.row('stolen'));
+  await ui.sees('drops all its waiting messages');
+  await ui.fill({ Name: 'stolen' });
+  await ui.confirm('Remove');
+  expect(await loginsIn('removed')).toMatchObject(devices);
+  await site.api('device-logins:unblock', { devices });
+});
+
 it('removes a device only after its name is typed, and lists it as removed', async () => {
   // Only a rule from before the removal is a leftover.
   const rule = {
@@ -130,6 +143,7 @@ it('removes a device only after its name is typed, and lists it as removed', asy
   await expect(connectPump()).rejects.toThrow();
   await ui.open('devices', { id: 'pump-7' });
   await ui.sees('State Removed', ui.card('State'));
+  expect(await ui.page.getByRole('button', { name: 'Send command' }).count()).toBe(0);
   await ui.sees('The device was removed', ui.card('Refusals'));
   await ui.open('devices');
   await ui.sees('Removed 1', ui.card('Removed'));

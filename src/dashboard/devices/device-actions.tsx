@@ -24,7 +24,7 @@ export function DeviceActions({ device }: { device: DeviceDetail }) {
   }
   return (
     <>
-      <SendCommand clientId={clientId} />
+      {device.removedAtMs === undefined && <SendCommand clientId={clientId} />}
       {connected && (
         <Confirm
           label="Disconnect"

@@ -21,11 +21,12 @@ export function RemoveDevice({ name, ...button }: { name: string } & Partial<Act
 
 function RemoveForm({ name, close }: { name: string; close(): void }) {
   const [typed, setTyped] = useState('');
-  async function remove(commit: Commit, { queued: confirmed }: DeviceItem) {
+  async function remove(commit: Commit, device: DeviceItem | undefined) {
     if (typed.trim() !== name)
       throw new FieldError('name', 'This is not the name of the device. Nothing was removed.');
     const body = { devices: [{ name }] };
-    const { results } = await commit<DeviceResults>('POST', 'device-logins:remove', body, { confirmed });
+    const limit = device && { confirmed: device.queued };
+    const { results } = await commit<DeviceResults>('POST', 'device-logins:remove', body, limit);
     const { outcome } = results[0]!;
     if (outcome !== 'changed' && outcome !== 'unchanged')
       throw new Error(`The device was not removed: ${outcome}.`);
@@ -35,15 +36,17 @@ function RemoveForm({ name, close }: { name: string; close(): void }) {
     <ConfirmForm
       submit="Remove"
       growing="messages"
-      preview={() => getDevice(name)}
+      // A session that cannot be read must not keep a stolen device admitted.
+      preview={() => getDevice(name).catch(() => undefined)}
       onConfirm={remove}
       close={close}
     >
-      {(device: DeviceItem) => (
+      {(device: DeviceItem | undefined) => (
         <>
           <p>
-            This locks <b>{name}</b> out at once, and drops {formatWaiting(device)}. Its name stays blocked.
-            Type it to confirm.
+            This locks <b>{name}</b> out at once, and drops{' '}
+            {device ? formatWaiting(device) : 'all its waiting messages'}. Its name stays blocked. Type it to
+            confirm.
           </p>
           <p>
             If this device was added in the dashboard, <b>the removal cannot be undone</b>, because no file

@@ -4,7 +4,7 @@ import type { ComponentChildren } from 'preact';
 import type { TopicOffsets } from '../../admin/topics/offset-routes.ts';
 import type { RetentionPreview } from '../../admin/topics/retention-route.ts';
 import type { TopicDetail } from '../../admin/topics/views.ts';
-import { get, path } from '../api/client.ts';
+import { ApiError, get, path } from '../api/client.ts';
 import { formatCount, plural } from '../format/numbers.ts';
 import { withQuery } from '../state/route.ts';
 import { formatSetting, limitOf } from './settings.ts';
@@ -30,7 +30,7 @@ export async function describeDeletion(
   value: string,
 ): Promise<ComponentChildren> {
   if (!['cleanup.policy', ...RETENTION_LIMITS, ...COMPACTION_DELAYS].includes(name)) return undefined;
-  const { config } = await get<TopicDetail>(path`topics/${topic}`);
+  const { config, records: stored } = await get<TopicDetail>(path`topics/${topic}`);
   const before: Config = Object.fromEntries(config.map((entry) => [entry.name, entry.value]));
   const after = { ...before, [name]: value };
   const limitMs = limitIn(after, 'delete', 'retention.ms');
@@ -43,8 +43,13 @@ export async function describeDeletion(
           name !== 'retention.ms' &&
           config.some((entry) => entry.name === 'retention.ms' && entry.source === 'default'),
       }),
-    );
-  const { records, excessRecords } = await preview(0);
+    ).catch((error: unknown) => {
+      // A leader may be down, or run an earlier release. The owner must still be able to change the limit.
+      if (error instanceof ApiError && error.status >= 500) return undefined;
+      throw error;
+    });
+  const now = await preview(0);
+  const { records = stored, excessRecords = 0 } = now ?? {};
   const isTightened = (policy: string, limits: string[]) =>
     limits.some(
       (limit) =>
@@ -54,17 +59,23 @@ export async function describeDeletion(
   const expires = excessRecords > 0 || isTightened('delete', RETENTION_LIMITS);
   const compacts = isTightened('compact', COMPACTION_DELAYS);
   if (records === 0 || !(expires || compacts)) return undefined;
-  const [isGrowing, soon] = await Promise.all([isLive(topic), preview(HOUR_MS)]);
+  const [isGrowing, soon] = await Promise.all([isLive(topic), now && preview(HOUR_MS)]);
   const [age, size] = RETENTION_LIMITS.map((limit) => formatSetting(limit, after[limit] ?? ''));
   return (
     <>
-      {expires && (
+      {expires && now === undefined && (
+        <p>
+          This can delete <b>all {plural(records, 'record')}</b>. The number is not known, because a
+          partition's leader cannot count them now.
+        </p>
+      )}
+      {expires && now !== undefined && (
         <p>
           This deletes {isGrowing && 'at least '}
           <b>
             {formatCount(excessRecords)} of {plural(records, 'record')}
           </b>
-          {soon.excessRecords > excessRecords && (
+          {soon !== undefined && soon.excessRecords > excessRecords && (
             <>
               {' '}
               now, and <b>up to {formatCount(soon.excessRecords)} within an hour</b>

@@ -15,8 +15,8 @@ interface Question<Preview, Result> {
   preview?(): Preview | Promise<Preview>;
   /** See {@link Confirmation}. */
   growing?: string;
-  /** May return a {@link Confirmation} with a further question. */
-  onConfirm(commit: Commit, preview: Preview): Result | Promise<Result>;
+  /** May return a {@link Confirmation} with a further question, whose `run` then gives the result. */
+  onConfirm(commit: Commit, preview: Preview): Result | Promise<Result | Confirmation>;
   /** Keeps the dialog open, to show the result. */
   report?(result: Result): ComponentChildren;
   /** A function returns its own paragraphs and fields. */
@@ -60,11 +60,13 @@ export function ConfirmForm<Preview = undefined, Result = unknown>(
       </Form>
     );
   const { data, error } = loaded;
-  async function run(commit: Commit) {
-    const result = await onConfirm(commit, data!.preview);
-    if (result instanceof Confirmation) return result;
-    return report ? setDone({ result }) : close();
+  async function finish(outcome: unknown): Promise<unknown> {
+    const result = await outcome;
+    if (result instanceof Confirmation)
+      return new Confirmation({ ...result, run: (commit) => finish(result.run(commit)) });
+    return report ? setDone({ result: result as Result }) : close();
   }
+  const run = (commit: Commit) => finish(onConfirm(commit, data!.preview));
   if (data === undefined)
     return (
       <>

@@ -32,6 +32,7 @@ const DESTRUCTIVE: Record<string, string | null> = {
   eraseDevices: 'confirmed',
   pauseSink: null,
   publishMqttMessage: null,
+  redriveQueue: null,
   redriveQueueRecords: 'records',
   redriveSinkRecords: 'records',
   releaseSink: 'partitions',
@@ -59,7 +60,7 @@ const READ_ONLY = names('logIn logOut resolveMapping testAccess testSink');
 const NOT_IN_DASHBOARD = names(`alterQueueSettings changeDevicePasswords checkConfig checkDevicePasswords
   confirmDeviceAssignments createBackup createRestorePoint deleteGroupOffsets deleteQuota deleteRecordsBefore deleteSink
   dismissQueueGivenUp dismissSinkGivenUp drainNode electPreferredLeaders flushSink markDevices movePartitions moveToVolume
-  readmitDevices rebalancePartitions recoverPartition redriveQueue redriveSink reloadConfig removeNode setLogger setQuota
+  readmitDevices rebalancePartitions recoverPartition redriveSink reloadConfig removeNode setLogger setQuota
   unblockDevices undrainNode upgradeCluster`);
 
 const ROOT = new URL('../../../src/dashboard/', import.meta.url);

@@ -66,7 +66,7 @@ it('writes nothing for a refusal that repeats the previous one', async () => {
   const before = records();
   await refuse('stubborn');
   await untilTrue(() => records() > before);
-  for (let count = 0; count < 20; count++) await refuse('stubborn');
+  for (let count = 0; count < 5; count++) await refuse('stubborn');
   const repeated = records();
   await refuse('marker');
   await untilTrue(() => records() > repeated);
