@@ -426,7 +426,7 @@ function* targetRules(sink: ValidatedSink): Generator<RuleViolation> {
     yield violation(
       'url',
       parsed,
-      'docs/reference/sink-reference.md lists the supported parameters of libpq; a password goes in password',
+      'docs/guides/sinks.md lists the supported parameters of libpq; a password goes in password',
     );
   const postgres = typeof parsed === 'string' ? undefined : parsed;
   if (url.kind === 'postgres') yield* postgresRules(sink);
