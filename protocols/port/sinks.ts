@@ -155,6 +155,13 @@ export interface SinkView {
   readonly lastRejection: SinkRejection | null;
 }
 
+export interface SinkFlushState {
+  /** Whether the flush has ended. */
+  readonly isStored: boolean;
+  /** The records that were skipped or dead-lettered since it started. */
+  readonly rejected: number;
+}
+
 export interface SinkPosition {
   readonly partition: Partition;
   /** The next offset to send. */
@@ -236,10 +243,10 @@ export interface SinkAdmin {
   /** Durably pauses or resumes the sink. After a pause, no write is in progress. Returns the reason if it failed. */
   setPaused(name: string, isPaused: boolean): Promise<string | undefined>;
   /**
-   * Writes the records that wait now. Returns whether they were stored within a few seconds, or the reason why they cannot be.
+   * Writes the records that wait now. Returns within a few seconds, or with the reason why they cannot be stored.
    * @param continues waits for the flush in progress instead of starting another
    */
-  flush(name: string, continues: boolean): Promise<boolean | string>;
+  flush(name: string, continues: boolean): Promise<SinkFlushState | string>;
   /** Returns why the cursors must not be moved there, if that would repeat rows in files. */
   checkReset(name: string, positions: readonly SinkPosition[]): Promise<string | undefined>;
   /** Undefined unless this node runs the sink. */

@@ -209,11 +209,12 @@ const flushSchema = z
     isStored: z.boolean().meta({
       description: 'False if the flush goes on after ten seconds. Then repeat the request with `wait=again`.',
     }),
+    rejected: z.int().meta({ description: 'Records that were skipped or dead-lettered during the flush.' }),
   })
   .meta({
     id: 'SinkFlush',
     description: 'The state of a flush.',
-    examples: [{ name: 'lake', isStored: true }],
+    examples: [{ name: 'lake', isStored: true, rejected: 0 }],
   });
 
 export type SinkFlush = z.output<typeof flushSchema>;
@@ -295,10 +296,10 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     handler: async ({ principal, params: { sink: name }, query }) => {
       requireAccess(hub.access, principal, 'alter-configs', 'cluster', hub.cluster.clusterId);
       if (!target.sinks?.list().some((sink) => sink.name === name)) throw unknownSink(name);
-      const isStored = await target.sinks.flush(name, query.wait === 'again');
-      if (typeof isStored === 'string')
-        throw new AdminError('conflict', `sink "${name}" cannot flush: ${isStored}`);
-      return { name, isStored };
+      const state = await target.sinks.flush(name, query.wait === 'again');
+      if (typeof state === 'string')
+        throw new AdminError('conflict', `sink "${name}" cannot flush: ${state}`);
+      return { name, ...state };
     },
   });
 

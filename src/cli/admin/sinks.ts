@@ -85,7 +85,11 @@ export function addSinkCommands(cli: CommandLine): void {
         const path = `${sinkPath(sink)}:flush`;
         let result = await admin.request<SinkFlush>('POST', path);
         while (!result.isStored) result = await admin.request<SinkFlush>('POST', `${path}?wait=again`);
-        print(io, options, result, () => 'The records that were waiting are stored.\n');
+        print(io, options, result, ({ rejected }) =>
+          rejected === 0
+            ? 'The records that were waiting are stored.\n'
+            : `Rejected records: ${rejected}. \`polylog sinks given-up ${sink}\` lists them. The others are stored.\n`,
+        );
       }),
     );
 
@@ -213,6 +217,8 @@ function* notesOf(sink: SinkItem): Generator<string> {
   if (sink.waiting) yield `Records that wait for the next file: ${sink.waiting}.`;
   if (sink.held > 0) yield `Rejected records that are held: ${sink.held}.`;
   if (sink.givenUp) yield `Skipped records that can be sent again: ${sink.givenUp}.`;
+  if (sink.countsSinceMs !== undefined && sink.skipped + sink.deadLettered + sink.lost > 0)
+    yield `WRITTEN counts since ${new Date(sink.countsSinceMs).toISOString()}. The other counts include earlier records until they are dismissed.`;
   if (sink.filtered) yield `Records that did not match where: ${sink.filtered}.`;
   if (sink.looped > 0) yield `Records omitted as a loop: ${sink.looped}.`;
   if (rejection !== null)

@@ -8,6 +8,7 @@ import type {
   ParquetTarget,
   Partition,
   SinkDismissal,
+  SinkFlushState,
   SinkGivenUpRecord,
   SinkHold,
   SinkLosses,
@@ -103,7 +104,7 @@ export class RunningSink {
   #storeTimer: Timer | undefined;
   #writer: SinkWriter | undefined;
   #starting: Promise<void> | undefined;
-  #flushing: Promise<string | undefined> | undefined;
+  #flushing: { readonly done: Promise<string | undefined>; readonly rejectedBefore: number } | undefined;
   #stopListening: (() => void) | undefined;
 
   constructor(parts: RunningSinkParts) {
@@ -163,14 +164,18 @@ export class RunningSink {
   }
 
   /** See `SinkAdmin.flush`. */
-  async flush(continues: boolean): Promise<boolean | string> {
+  async flush(continues: boolean): Promise<SinkFlushState | string> {
     const { hub, options, status } = this.#parts;
     if (this.pausedAtMs !== undefined)
       return `The sink is paused. Run \`polylog sinks resume ${options.name}\` first.`;
     if (this.#writer === undefined) return status.view.error ?? 'The sink has not started.';
-    if (!continues || this.#flushing === undefined) this.#flushing = this.#flush();
-    const outcome = await withDeadline(hub.clock, FLUSH_WAIT_MS, this.#flushing);
-    return outcome === 'deadline' ? false : (outcome ?? true);
+    const rejectedCount = (): number => status.counters.skipped + status.counters.deadLettered;
+    if (!continues || this.#flushing === undefined)
+      this.#flushing = { rejectedBefore: rejectedCount(), done: this.#flush() };
+    const { done, rejectedBefore } = this.#flushing;
+    const outcome = await withDeadline(hub.clock, FLUSH_WAIT_MS, done);
+    if (outcome !== undefined && outcome !== 'deadline') return outcome;
+    return { isStored: outcome === undefined, rejected: rejectedCount() - rejectedBefore };
   }
 
   /** Resolves with the first failure, because each other partition may take as long to report the same one. */

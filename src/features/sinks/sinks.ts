@@ -215,7 +215,7 @@ export class Sinks implements SinkAdmin {
     }
   }
 
-  async flush(name: string, continues: boolean): Promise<boolean | string> {
+  async flush(name: string, continues: boolean): ReturnType<SinkAdmin['flush']> {
     // A reload may be restarting the sink. Other changes must not wait for the target.
     const sink = await this.#change(name, async (running) => running);
     return typeof sink === 'string' ? sink : sink.flush(continues);

@@ -125,11 +125,13 @@ it('gives up rejected records without splitting the file, and writes a redriven 
   expect((await rowsOf(lakeOf('typed'), 'typed')).map(({ n }) => n)).toEqual([1n, 2n, 3n, null, 5n]);
 });
 
-it('counts a redriven record that where excludes as filtered, and not as lost', async () => {
+it('reports a rejected record, and counts it as filtered if where excludes it from a redrive', async () => {
   await write('narrowed', '{"n":"x"}', '{"n":1}');
   const columns = 'columns = [{ name = "n", from = "value.n", type = "int64" }]';
   await run('narrowed', columns);
-  await flush('narrowed');
+  expect(await command('sinks flush narrowed')).toMatch(/^Rejected records: 1\..*sinks given-up narrowed/);
+  expect(await command('sinks flush narrowed')).toBe('The records that were waiting are stored.\n');
+  expect(await command('sinks list')).toContain('WRITTEN counts since');
   await run('narrowed', `${columns}\nwhere = "n > 0"`);
   await until('narrowed', { state: 'running', givenUp: 1 });
   await command('sinks redrive narrowed');
