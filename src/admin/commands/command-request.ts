@@ -164,7 +164,7 @@ export class CommandRequest {
       ? [0, waitMs]
       : [waitMs]) {
       await reader.read(readMs, inquiry.signal);
-      await countRemoved(inquiry);
+      await countRemoved(inquiry, removed);
     }
     // No member is late for a command that this request has only just stored.
     if (recipients === undefined || waitMs > 0) await countLateMembers(inquiry);

@@ -52,15 +52,16 @@ export async function countMissed(
       tally.add({ ...command, ...miss, outcome: 'dropped', reason }, timeMs);
 }
 
-/** A removed device has a receipt only if it had a session. */
-export async function countRemoved(inquiry: Inquiry): Promise<void> {
+/**
+ * A removed device has a receipt only if it had a session.
+ * @param candidates the result of `removedSince`, which is in the tally
+ */
+export async function countRemoved(inquiry: Inquiry, candidates: readonly string[]): Promise<void> {
   const { target, command, to, tally } = inquiry;
   const { hub } = target;
   const { removed } = hub.users.devices;
-  const names =
-    removed.size === 0
-      ? []
-      : tally.missingNames().filter((name) => removed.has(name) && tally.isWaiting(name));
+  const missing = removed.size === 0 ? [] : tally.missingNames().filter((name) => removed.has(name));
+  const names = [...new Set(missing.concat(candidates))].filter((name) => tally.isWaiting(name));
   for (const name of names) if (!wasRecipient(hub, name, to, command)) tally.exclude(name);
   if (names.length === 0 || !canExamine(inquiry)) return;
   await countMissed(inquiry, 'session-deleted', hub.clock.now(), async (name) =>

@@ -55,17 +55,20 @@ export async function recipientsOf(
   return members;
 }
 
-/** The devices that were removed after a group's command arrived, and had not been added after it. */
+/** The devices that were removed after a group's command arrived, unless they are known to have been added after it. */
 export function removedSince({ users }: Hub, to: string, arrivalMs: number): string[] {
-  const { removed, formerlyAdded } = users.devices;
+  if (!isGroup(to)) return [];
+  const { added, removed, formerlyAdded } = users.devices;
   const names: string[] = [];
-  if (isGroup(to))
-    for (const [name, removedAtMs] of removed)
-      if (removedAtMs >= arrivalMs && (formerlyAdded.get(name) ?? 0) <= arrivalMs) names.push(name);
+  for (const [name, removedAtMs] of removed)
+    if (removedAtMs >= arrivalMs && (formerlyAdded.get(name) ?? 0) <= arrivalMs) names.push(name);
+  // These names are in use again, for example after `devices readmit`. A generation is the time of a deletion.
+  for (const [name, addedAtMs] of added)
+    if (addedAtMs > arrivalMs && users.generationOf(name) >= arrivalMs) names.push(name);
   return names;
 }
 
-/** Whether a command was for a removed device, as far as today's rules tell. */
+/** Whether a command was for a removed device, as far as today's rules tell. False if the name is in use again. */
 export function wasRecipient(
   { users, access }: Hub,
   name: string,

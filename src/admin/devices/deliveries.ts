@@ -52,7 +52,7 @@ export async function findDeliveries(
   return { deliveries, deliveriesPartial: isPartial || scanner.isExhausted };
 }
 
-/** Undefined for a message from before the device was added, such as an old broadcast. */
+/** Undefined for a message that was not for this device, such as a broadcast from before it was added. */
 async function complete(
   target: AdminTarget,
   search: Search,
@@ -75,12 +75,15 @@ async function complete(
   } = mqttTopic === null ? {} : await readRecord(target, scanner, delivery);
   const item = { ...delivery, mqttTopic, timestampMs, payload, receiptId, reason, stateAtMs };
   if (item.state !== 'unknown') return item;
-  if (arrivalMs !== undefined && arrivalMs < (hub.users.devices.added.get(clientId) ?? 0)) return undefined;
-  if (command === undefined || !mayFollow(hub, principal, command)) return item;
+  const precedes = (timeMs = 0): boolean => arrivalMs !== undefined && arrivalMs < timeMs;
+  if (precedes(hub.users.deviceLogins?.historyStartMs(clientId))) return undefined;
+  // A device that was readmitted, or marked later, can have a receipt from before that.
+  const withoutReceipt = precedes(hub.users.devices.added.get(clientId)) ? undefined : item;
+  if (command === undefined || !mayFollow(hub, principal, command)) return withoutReceipt;
   const tally = new Tally(command, [clientId]);
   await new ReceiptReader(hub, scanner, command, tally).read(0, AbortSignal.abort());
   const receipt = tally.latest;
-  if (receipt === undefined) return item;
+  if (receipt === undefined) return withoutReceipt;
   const state =
     receipt.outcome === 'acknowledged' || receipt.outcome === 'sent' ? receipt.outcome : 'dropped';
   return { ...item, state, reason: receipt.reason, stateAtMs: receipt.timeMs };

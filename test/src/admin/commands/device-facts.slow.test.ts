@@ -12,6 +12,7 @@ import {
   FLEET_SETTINGS,
   FLEET_TOML,
   loginOf,
+  PASSWORD,
   send,
   take,
 } from './fleet-fixture.ts';
@@ -131,4 +132,20 @@ it("marks the hub's own subscriptions, and lists no broadcast from before the ad
   expect(deliveries.map(({ mqttTopic }) => mqttTopic)).toEqual(['commands/new']);
   await subscribe(device, 'commands/new/#', 'commands/@all/#');
   expect(await prepared()).toEqual([undefined, undefined]);
+});
+
+it('still counts and lists a dropped broadcast after the removal is undone', async () => {
+  await addDevices(node, 'mistaken');
+  const { id, counts } = await send(node, '@all', { payload: 'missed' });
+  await change('remove', 'mistaken');
+  await addDevices(node, 'younger');
+  await change('remove', 'younger');
+  const devices = ['mistaken', 'younger'].map((name) => ({ name, password: PASSWORD }));
+  await call(node, 'admin', 'device-logins:readmit', { devices, removedSinceMs: 0 });
+  await restart();
+  expect(await show('mistaken')).toHaveProperty('addedAtMs');
+  const result = await call(node, 'backend', `commands/${id}`);
+  expect(result.counts).toEqual({ ...counts, dropped: 1, waiting: counts.waiting - 1 });
+  const { deliveries } = await call(node, 'admin', 'mqtt/devices/mistaken/messages?direction=to-device');
+  expect(deliveries).toMatchObject([{ receiptId: id, state: 'dropped' }]);
 });
