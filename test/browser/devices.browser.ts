@@ -51,7 +51,7 @@ it('lists the devices, and marks those that need attention', async () => {
   await ui.seesColumn(1, [HTML, FLAPPER, 'twin', `typo${HTML}`]);
   await ui.seesColumn(
     3,
-    [HTML, HTML, 'admin', '–'].map((user) => `${user}\n127.0.0.1`),
+    [HTML, HTML, 'admin', ''].map((user) => `${user}\n127.0.0.1`.trim()),
   );
   await ui.seesColumn(4, ['2', '0', '0', '0']);
   await ui.sees('Connected 1 Offline 3 Flapping 1 Duplicate ID 1 Refused 1');

@@ -49,7 +49,7 @@ const COLUMNS: Column<DeviceItem>[] = [
     title: 'User and address',
     class: 'optional muted short',
     cell: (device) =>
-      [device.user ?? '–', formatAddress(device)].map((text, line) => (
+      [device.user ?? '', formatAddress(device)].map((text, line) => (
         <div key={line} title={text}>
           {text}
         </div>
