@@ -25,7 +25,7 @@ import type { Client, Context } from './client.ts';
 import { Connections } from './connections.ts';
 import type { MqttCounters } from './counters.ts';
 import { newCounters } from './counters.ts';
-import { RecordReader } from './delivery/backlog/record-reader.ts';
+import { DeliveryReader } from './delivery/backlog/record-reader.ts';
 import { Dispatchers } from './delivery/dispatch/dispatchers.ts';
 import { EndedSessions } from './delivery/durable/ended-sessions.ts';
 import { LastValues } from './delivery/last/last-values.ts';
@@ -347,7 +347,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const topics = new RecordTopics(matches, mappings, hub.log, scopes);
     const nameCache = new MatchCache<Session>(new SubscriptionTree(), mappings);
     const names = new RecordTopics(nameCache, mappings);
-    const createReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, names });
+    const createReader = () => new DeliveryReader({ cursor: hub.cursor(), clock: hub.clock, topics, names });
     const routes = new Routes(hub, options, mappings);
     const clearCaches = () => {
       routes.clear();

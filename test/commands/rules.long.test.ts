@@ -1,6 +1,6 @@
 // The rules for waiting commands, with their lifetimes, at sizes on both sides of each limit.
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
+import { DeliveryReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
 import { unretainedOf } from '../../protocols/mqtt/delivery/retained/unretained-commands.ts';
 import { Backlog } from '../../protocols/mqtt/fleet/commands/backlog.ts';
 import { CommandQueue } from '../../protocols/mqtt/fleet/commands/command-queue.ts';
@@ -464,7 +464,7 @@ test('a sensor that never subscribes reads none of the broadcasts that wait for 
   const fleet = await start(DEFAULT, 'sensor');
   await send(fleet, '@all', numbers(1000));
   await send(fleet, '@all', numbers(10), { qos: 0 });
-  const reads = spyOn(RecordReader.prototype, 'open');
+  const reads = spyOn(DeliveryReader.prototype, 'open');
   const sensor = await fleet.logIn('sensor', CLEAN);
   sensor.send({ cmd: 'pingreq' });
   await sensor.expect('pingresp');

@@ -2,7 +2,7 @@
 
 import { NO_MAPPINGS } from '../../protocols/mapping/mappings.ts';
 import { newCounters } from '../../protocols/mqtt/counters.ts';
-import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
+import { DeliveryReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
 import { Dispatchers } from '../../protocols/mqtt/delivery/dispatch/dispatchers.ts';
 import { PublishOrder } from '../../protocols/mqtt/delivery/order/publish-order.ts';
 import { DEFAULT_OPTIONS } from '../../protocols/mqtt/options.ts';
@@ -22,7 +22,8 @@ export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): 
   const tree = new SubscriptionTree<SessionSubscription>();
   const counters = newCounters();
   const topics = new RecordTopics(new MatchCache<Session>(tree));
-  const newReader = (): RecordReader => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics });
+  const newReader = (): DeliveryReader =>
+    new DeliveryReader({ cursor: hub.cursor(), clock: hub.clock, topics });
   const dispatchers = new Dispatchers({
     settings: DEFAULT_OPTIONS,
     hub,

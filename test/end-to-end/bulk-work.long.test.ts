@@ -5,7 +5,7 @@ import { connectAsync } from 'mqtt';
 import { generate } from 'mqtt-packet';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { EncodedRangeCache } from '../../protocols/kafka/fetch/encoded-range-cache.ts';
-import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
+import { DeliveryReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
 import { PACKET_TYPE } from '../../protocols/mqtt/wire/packets/framing.ts';
 import { mayRun, nextSlice } from '../../storage/base/scheduler.ts';
 import { QUIET_BUDGET_MS, type WorkKind } from '../../storage/base/work-scheduler.ts';
@@ -160,7 +160,7 @@ const keyed = (topic: string, length: number) =>
 it('matches only the records of an unwatched Kafka topic that can leave its name', async () => {
   const { hub, device } = await hubWithSession('/meters/#');
   const [partition] = (await createTopic(hub, 'meters', 2)).partitions;
-  const matches = vi.spyOn(RecordReader.prototype, 'match');
+  const matches = vi.spyOn(DeliveryReader.prototype, 'match');
   onTestFinished(() => matches.mockRestore());
   await write(partition!, [...keyed('meters', 1000), { topic: '/meters/7' }]);
   expect((await device.expect('publish')).topic).toBe('/meters/7');
@@ -176,7 +176,7 @@ it('matches only the publishes of an unwatched Kafka topic that can leave its na
   const url = `mqtt://127.0.0.1:${broker.listeners().find(({ protocol }) => protocol === 'mqtt')!.port}`;
   const meter = await connectAsync(url);
   onTestFinished(() => meter.endAsync(true));
-  const matches = vi.spyOn(RecordReader.prototype, 'match');
+  const matches = vi.spyOn(DeliveryReader.prototype, 'match');
   onTestFinished(() => matches.mockRestore());
   await Promise.all(keyed('meters', 100).map(({ topic }) => meter.publishAsync(topic, '', { qos: 1 })));
   await meter.publishAsync('/meters/7', '', { qos: 1 });

@@ -1,6 +1,6 @@
 // No stale command, and no misleading receipt.
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
+import { DeliveryReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
 import { type Connected, publish, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
 import { leave, message, PERSISTENT } from '../protocols/mqtt/sessions/persistence/sessions-fixture.ts';
 import { write } from '../src/topic-index/index-fixture.ts';
@@ -324,7 +324,7 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
     await site.send(id, ['last']);
     for (const { topics } of running.hubs)
       await expect.poll(() => topics.partition('commands', 0)!.highWatermark, PATIENT).toBe(log.logEndOffset);
-    const reads = vi.spyOn(RecordReader.prototype, 'read');
+    const reads = vi.spyOn(DeliveryReader.prototype, 'read');
     onTestFinished(() => reads.mockRestore());
     const device = await site.device(id, fields);
     if (id === 'return') expect(await acknowledge(device)).toBe('last');

@@ -1,7 +1,7 @@
 // A waiting command never arrives stale, twice or against a later one.
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { Queues } from '../../protocols/mqtt/delivery/backlog/queues.ts';
-import { RecordReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
+import { DeliveryReader } from '../../protocols/mqtt/delivery/backlog/record-reader.ts';
 import { DurableSession } from '../../protocols/mqtt/delivery/durable/durable-session.ts';
 import { CLEAN_SENDS_MAX } from '../../protocols/mqtt/fleet/commands/held-commands.ts';
 import { RepeatableCommands } from '../../protocols/mqtt/fleet/commands/repeatable-commands.ts';
@@ -382,7 +382,7 @@ test(
     await fleet.add('dimmer');
     await send(fleet, 'dimmer', 'ON');
     await send(fleet, 'dimmer', numbers(5000), { qos: 0 });
-    const reads = spyOn(RecordReader.prototype, 'read');
+    const reads = spyOn(DeliveryReader.prototype, 'read');
     expect(await wakeUp(fleet, 'dimmer')).toEqual(['ON', '4999']);
     expect(reads.mock.calls.length).toBeLessThan(5050);
     await send(fleet, 'dimmer', numbers(5000), { qos: 0 });

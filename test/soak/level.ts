@@ -35,7 +35,7 @@ const BOUNDED: readonly (readonly [figure: string, parts: RegExp, name: string, 
   ['memory', /^History\./, "the dashboard's history", 2048 * KIB],
   [
     'memory',
-    /^BufferPool\.|^(?:Chunk|FileBlock|\w+Writer|\w+Cursor|MessageView|RecordReader)\./,
+    /^BufferPool\.|^(?:Chunk|FileBlock|\w+Writer|\w+Cursor|MessageView|RecordReader|DeliveryReader)\./,
     'buffers',
     32_768 * KIB,
   ],

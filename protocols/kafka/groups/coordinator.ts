@@ -3,7 +3,7 @@
 
 import type { Hub, Timer } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { CountLedger, Ledger } from '../ledger.ts';
+import { OwnerCharges, OwnerCounts } from '../owner-charges.ts';
 import {
   createGroup,
   estimateGroupBytes,
@@ -77,9 +77,9 @@ export class GroupCoordinator {
   readonly #settings: CoordinatorSettings;
   readonly #store: GroupStore;
   readonly #consumers: ConsumerCoordinator;
-  readonly #groups: CountLedger<GroupEntry>;
+  readonly #groups: OwnerCounts<GroupEntry>;
   /** The memory of group ids and members. */
-  readonly #heldBytes: Ledger<GroupEntry>;
+  readonly #heldBytes: OwnerCharges<GroupEntry>;
   readonly #timers = new Map<GroupEntry, Map<TimerKey, Timer>>();
   readonly #pendingJoins = new Map<number, (result: JoinResult) => void>();
   readonly #pendingSyncs = new Map<number, (result: SyncResult) => void>();
@@ -89,12 +89,12 @@ export class GroupCoordinator {
   private constructor(hub: Hub, settings: CoordinatorSettings) {
     this.#hub = hub;
     this.#settings = settings;
-    this.#groups = new CountLedger(
+    this.#groups = new OwnerCounts(
       hub,
       () => settings.groupsMax,
       () => settings.groupsPerClientMax,
     );
-    this.#heldBytes = new Ledger(() => settings.heldBytesMax);
+    this.#heldBytes = new OwnerCharges(() => settings.heldBytesMax);
     this.#store = new GroupStore(
       hub,
       {

@@ -4,7 +4,7 @@
 import type { Hub, StatePartitionState, StateRecord, StateTable } from '../../port/index.ts';
 import { checkCoordinatorAvailability, OFFSETS_TOPIC, stateWriteErrorCode } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { Ledger, type Owned } from '../ledger.ts';
+import { type Owned, OwnerCharges } from '../owner-charges.ts';
 import { createGroup, type Group } from './classic/group.ts';
 import { applyGroupRecord, applyGroupTombstone } from './classic/sync.ts';
 import { applyRecord, type ConsumerGroup, createConsumerGroup } from './consumer/consumer-group.ts';
@@ -87,10 +87,10 @@ export class GroupStore {
   #pendingCount = 0;
   #table: StateTable | undefined;
   /** Estimated memory of committed and pending offsets. */
-  readonly offsetBytes: Ledger<GroupEntry>;
+  readonly offsetBytes: OwnerCharges<GroupEntry>;
 
   constructor(hub: Hub, listener: GroupStoreListener, offsetBytesMax: () => number) {
-    this.offsetBytes = new Ledger(offsetBytesMax);
+    this.offsetBytes = new OwnerCharges(offsetBytesMax);
     this.#hub = hub;
     this.#listener = listener;
   }

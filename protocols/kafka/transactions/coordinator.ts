@@ -6,7 +6,7 @@ import { ageMs } from '../../../storage/base/wall-time.ts';
 import type { Hub, Timer } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
-import { CountLedger } from '../ledger.ts';
+import { OwnerCounts } from '../owner-charges.ts';
 import { decideEndTxn, type EndRequest, nextIdentity, toCompletedState } from './end.ts';
 import { VerificationGuards } from './guards.ts';
 import { decideInitProducerId, type InitRequest, prepareFencingAbort } from './initialize.ts';
@@ -76,7 +76,7 @@ export class TransactionCoordinator implements TransactionVerification {
   readonly #settings: TransactionSettings;
   readonly #store: TransactionStore;
   readonly #markers: MarkerWriter;
-  readonly #ids: CountLedger<TransactionEntry>;
+  readonly #ids: OwnerCounts<TransactionEntry>;
   readonly #timers = new Set<Timer>();
   /** Identifies the current timers. A check started under an older schedule does not reschedule itself. */
   #scheduleToken: object | undefined;
@@ -93,7 +93,7 @@ export class TransactionCoordinator implements TransactionVerification {
     this.router = new MarkerRouter(hub, offsets, guards);
     this.verifier = new TransactionVerifier(hub, this, guards);
     this.#markers = new MarkerWriter(hub, this.router);
-    this.#ids = new CountLedger(
+    this.#ids = new OwnerCounts(
       hub,
       () => settings.idsMax,
       () => settings.idsPerClientMax,

@@ -7,7 +7,7 @@ import {
   TRANSACTIONS_TOPIC,
 } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { Ledger, type Owned } from '../ledger.ts';
+import { type Owned, OwnerCharges } from '../owner-charges.ts';
 import { decodeKey, decodeValue, encodeTransaction } from './state-records.ts';
 import {
   assertValidTransition,
@@ -45,10 +45,10 @@ export class TransactionStore {
   readonly #ongoing = new Set<TransactionEntry>();
   #table: StateTable | undefined;
   /** Estimated memory of the entries. */
-  readonly heldBytes: Ledger<TransactionEntry>;
+  readonly heldBytes: OwnerCharges<TransactionEntry>;
 
   constructor(hub: Hub, listener: TransactionStoreListener, heldBytesMax: () => number) {
-    this.heldBytes = new Ledger(heldBytesMax);
+    this.heldBytes = new OwnerCharges(heldBytesMax);
     this.#hub = hub;
     this.#listener = listener;
   }

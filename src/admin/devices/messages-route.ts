@@ -8,7 +8,7 @@ import { errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { readDevice } from '../mqtt/devices.ts';
 import { clientParams, requireMqttAdmin } from '../mqtt/mqtt-admin.ts';
-import { RecordReader } from '../records/reader.ts';
+import { RequestReader } from '../records/reader.ts';
 import { deliverySchema, findDeliveries } from './deliveries.ts';
 import { findPublished, MESSAGES_MAX, messageSchema } from './published.ts';
 
@@ -48,7 +48,7 @@ export function deviceMessagesRoute(server: HttpServer, target: AdminTarget, lim
       const { principal, params, query } = request;
       const messaging = requireMqttAdmin(target, principal, 'describe');
       const { lastPublished } = (await readDevice(messaging, params.client)) ?? {};
-      const reader = new RecordReader(hub, limits, request, reply.raw);
+      const reader = new RequestReader(hub, limits, request, reply.raw);
       const newSearch = () => {
         const scanner = new LogScanner(hub, resourceOwner(hub.access, principal));
         reply.raw.once('close', () => scanner.cancel());

@@ -13,7 +13,7 @@ import { scanNewest } from '../commands/scan-newest.ts';
 import { count, milliseconds } from '../http/schemas.ts';
 import { payloadPreviewFields, previewOfValue } from '../mqtt/payload-preview.ts';
 import { visitRecentRecords } from '../mqtt/recent-records.ts';
-import type { RecordReader } from '../records/reader.ts';
+import type { RequestReader } from '../records/reader.ts';
 import { publisherOf } from './publisher.ts';
 
 export const MESSAGES_MAX = 20;
@@ -35,7 +35,7 @@ interface Search {
   readonly principal: Principal;
   readonly clientId: string;
   readonly lastPublished: LastPublished | undefined;
-  readonly reader: RecordReader;
+  readonly reader: RequestReader;
   readonly scanner: LogScanner;
 }
 

@@ -27,7 +27,7 @@ import { ConcurrencyLimit, type RequestLimits } from '../http/request-limits.ts'
 import { memoryOf } from '../http/request-memory.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { RecordReader } from '../records/reader.ts';
+import { RequestReader } from '../records/reader.ts';
 import { requireMessaging } from './mqtt-admin.ts';
 
 /** A page ends with the message that brings its topics and payloads to this size. */
@@ -131,7 +131,7 @@ export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits:
           isCancelled,
         });
         let page = withinPageSize(found.slice(0, limit));
-        const reader = new RecordReader(target.hub, limits, request, reply.raw);
+        const reader = new RequestReader(target.hub, limits, request, reply.raw);
         const items = new Map<LastValue, LastValueItem>();
         const records = new Map<LastValue, EncodedRecord>();
         let bytes = 0;

@@ -5,7 +5,7 @@ import { lagFrom, offsetBefore } from '../../../protocols/records/lag.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { RecordFilter } from '../records/filter.ts';
 import { startOfLastRecords } from '../records/last-matches.ts';
-import type { RecordReader } from '../records/reader.ts';
+import type { RequestReader } from '../records/reader.ts';
 import { RecordSource } from '../records/source.ts';
 
 /** The record and byte budgets of one call. Each is divided equally among the partitions. */
@@ -20,7 +20,7 @@ const OVERRUN_FACTOR = 4;
 /** Returns false if a partition could not be read to its end. @param endOffset leaves out the records from there on */
 export async function visitRecentRecords(
   hub: Hub,
-  reader: RecordReader,
+  reader: RequestReader,
   partitions: readonly Partition[],
   visit: (cursor: RecordCursor, partition: Partition) => void,
   endOffset = Number.POSITIVE_INFINITY,

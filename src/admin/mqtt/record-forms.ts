@@ -12,7 +12,7 @@ import { count, errorResponses, offsetParam, partitionParam, topicParam } from '
 import type { AdminTarget } from '../http/target.ts';
 import { findRecord, readRangeAt } from '../records/get-route.ts';
 import { recordSchema } from '../records/json.ts';
-import { RecordReader } from '../records/reader.ts';
+import { RequestReader } from '../records/reader.ts';
 import { requireCurrentTopic, requirePartition } from '../topics/errors.ts';
 import { mappingItem, mappingSchema } from './mappings.ts';
 
@@ -62,7 +62,7 @@ export function recordFormsRoute(server: HttpServer, target: AdminTarget, limits
       reply.raw.once('close', limits.singleReads.acquire(principal));
       const topic = await requireCurrentTopic(hub, params.topic, params.partition);
       const partition = requirePartition(topic, params.partition);
-      const reader = new RecordReader(hub, limits, request, reply.raw);
+      const reader = new RequestReader(hub, limits, request, reply.raw);
       const range = await readRangeAt(reader, partition, params.offset);
       try {
         const cursor = hub.cursor();

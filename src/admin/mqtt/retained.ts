@@ -11,7 +11,7 @@ import { admitRead } from '../http/read-quota.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
 import { booleanQuery, count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { RecordReader } from '../records/reader.ts';
+import { RequestReader } from '../records/reader.ts';
 import { rejectionError } from '../topics/errors.ts';
 import { findRetained, finiteOrNull, requireMessaging } from './mqtt-admin.ts';
 
@@ -76,7 +76,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget, limi
         principal: request.principal,
       };
       const quota = admitRead(target.hub, request.principal);
-      const reader = new RecordReader(target.hub, limits, request, reply.raw);
+      const reader = new RequestReader(target.hub, limits, request, reply.raw);
       const page = await reader.withReservation((reserve) => findRetained(messaging, { ...query, reserve }));
       quota.charge(page.items.reduce((sum, { payload }) => sum + payload.length, 0));
       const names = page.items.map(({ topic }) => topic);

@@ -10,7 +10,7 @@ import type {
   Principal,
   RecordCursor,
 } from '../../../protocols/port/index.ts';
-import type { RecordReader } from '../records/reader.ts';
+import type { RequestReader } from '../records/reader.ts';
 import { previewOfValue } from './payload-preview.ts';
 import { visitRecentRecords } from './recent-records.ts';
 
@@ -37,7 +37,7 @@ interface TopicNode {
  */
 export async function readTopicLevel(
   hub: Hub,
-  reader: RecordReader,
+  reader: RequestReader,
   messaging: MessagingDirectory,
   principal: Principal,
   { parent, find }: { readonly parent?: string | undefined; readonly find?: string | undefined },

@@ -10,7 +10,7 @@ import { admitRead } from '../http/read-quota.ts';
 import { ConcurrencyLimit, type RequestLimits } from '../http/request-limits.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { RecordReader } from '../records/reader.ts';
+import { RequestReader } from '../records/reader.ts';
 import { partialReasonSchema } from './last-values.ts';
 import { findRetained, requireMqttAdmin } from './mqtt-admin.ts';
 import { previewOf } from './payload-preview.ts';
@@ -99,7 +99,7 @@ export function topicTreeRoute(server: HttpServer, target: AdminTarget, limits: 
       const problem = query.parent && messaging.retained.illegalFilter(query.parent);
       if (problem) throw new AdminError('invalid_request', `parent: ${problem}`, { field: 'parent' });
       const quota = admitRead(target.hub, principal);
-      const reader = new RecordReader(target.hub, limits, request, reply.raw);
+      const reader = new RequestReader(target.hub, limits, request, reply.raw);
       const release = scans.acquire(principal);
       const { nodes, partial, gap } = await readTopicLevel(
         target.hub,

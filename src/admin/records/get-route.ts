@@ -13,7 +13,7 @@ import type { AdminTarget } from '../http/target.ts';
 import { offsetRangeHint, rejectionError, requireCurrentTopic, requirePartition } from '../topics/errors.ts';
 import { encodingQueries, recordJson, recordSchema } from './json.ts';
 import { mqttTopicMember } from './mqtt-topic.ts';
-import { RecordReader } from './reader.ts';
+import { RequestReader } from './reader.ts';
 
 const recordWithBatchSchema = z
   .strictObject({
@@ -64,7 +64,7 @@ export function recordRoute(server: HttpServer, target: AdminTarget, limits: Req
         params.partition,
       );
       const decoder = await openDecoder(target, request, params.topic, query);
-      const reader = new RecordReader(hub, limits, request, reply.raw);
+      const reader = new RequestReader(hub, limits, request, reply.raw);
       const range = await readRangeAt(reader, partition, params.offset);
       try {
         const cursor = hub.cursor();
@@ -92,7 +92,7 @@ export function recordRoute(server: HttpServer, target: AdminTarget, limits: Req
 }
 
 export async function readRangeAt(
-  reader: RecordReader,
+  reader: RequestReader,
   partition: Partition,
   offset: number,
 ): Promise<RecordRange> {

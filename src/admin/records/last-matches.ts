@@ -5,7 +5,7 @@ import { offsetBefore } from '../../../protocols/records/lag.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { RecordFilter, type TopicCondition } from './filter.ts';
 import { type ReadPosition, resolveReadPosition } from './position.ts';
-import type { RecordReader } from './reader.ts';
+import type { RequestReader } from './reader.ts';
 import { RecordSource } from './source.ts';
 
 /** The search goes backwards in steps of up to this many candidates. */
@@ -15,7 +15,7 @@ const READ_BYTES = 128 * 1024;
 interface LogSearch {
   readonly hub: Hub;
   readonly upTo: Visibility;
-  readonly reader: Pick<RecordReader, 'readToBuffer' | 'isClosed'>;
+  readonly reader: Pick<RequestReader, 'readToBuffer' | 'isClosed'>;
 }
 
 /** Reads without a memory reservation, and cannot be cancelled. */

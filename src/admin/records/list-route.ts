@@ -29,7 +29,7 @@ import { RecordMerge } from './merge.ts';
 import { requirePlainFilter } from './mqtt-topic.ts';
 import { recordLineSchema, recordLines } from './ndjson.ts';
 import { POSITION_FORMS, parseReadPosition, type ReadPosition, withUnixTime } from './position.ts';
-import { RecordReader } from './reader.ts';
+import { RequestReader } from './reader.ts';
 import { type ReadBudget, RecordSource } from './source.ts';
 import { precedesLog, reversedWarning, segmentsOutside, timeRangeOf } from './time-range.ts';
 
@@ -163,7 +163,7 @@ export function recordRoutes(
       const decoder = await openDecoder(target, request, topic.name, query);
       const filter = createRecordFilter(query, topic.name, target, decoder);
       const bounds = parseBounds(query, topic, hub.clock.now());
-      const reader = new RecordReader(hub, limits, request, reply.raw);
+      const reader = new RequestReader(hub, limits, request, reply.raw);
       const search = { hub, filter, reader, upTo: isolationToVisibility(query) };
       const selection = await resolveSelection(topic, query, bounds, search);
       const { spans, times, warning } = selection;
@@ -331,7 +331,7 @@ function createSources(
     readonly upTo: Visibility;
     readonly filter: RecordFilter;
     readonly budget: ReadBudget;
-    readonly reader: RecordReader;
+    readonly reader: RequestReader;
   },
 ): Promise<RecordSource[]> {
   const bytesPerPartition = Math.floor(BUFFERED_BYTES_MAX / Math.max(1, spans.length));

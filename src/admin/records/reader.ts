@@ -34,7 +34,7 @@ interface Reservation extends LargeRead {
   readonly bytes: number;
 }
 
-export class RecordReader {
+export class RequestReader {
   readonly #queue: LargeReads;
   readonly #owner: string;
   readonly #memory: RequestMemory;

@@ -7,7 +7,7 @@ import type { AdminError } from '../http/errors.ts';
 import { rejectionError } from '../topics/errors.ts';
 import type { RecordFilter } from './filter.ts';
 import { IndexedSeek } from './indexed-seek.ts';
-import { NO_RECORDS, type RecordReader } from './reader.ts';
+import { NO_RECORDS, type RequestReader } from './reader.ts';
 import { type OffsetRange, overlaps, type TimeRange } from './time-range.ts';
 
 /** Byte accounting shared by the RecordSources of one read. */
@@ -44,7 +44,7 @@ export class RecordSource {
   #nextSkipped = 0;
   readonly #readBytes: number;
   readonly #budget: ReadBudget;
-  readonly #reader: Pick<RecordReader, 'readToBuffer'>;
+  readonly #reader: Pick<RequestReader, 'readToBuffer'>;
   readonly #seek: IndexedSeek | undefined;
   #range: RecordRange | undefined;
   #isInBatch = false;
@@ -63,7 +63,7 @@ export class RecordSource {
       readonly skipped?: readonly OffsetRange[] | undefined;
       readonly readBytes: number;
       readonly budget: ReadBudget;
-      readonly reader: Pick<RecordReader, 'readToBuffer'>;
+      readonly reader: Pick<RequestReader, 'readToBuffer'>;
     },
   ) {
     this.partition = partition;

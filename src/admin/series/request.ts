@@ -24,7 +24,7 @@ import type { ResultHolder } from '../http/result-queue.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { historyStartMs } from '../records/history-start.ts';
 import { requirePlainFilter } from '../records/mqtt-topic.ts';
-import { RecordReader } from '../records/reader.ts';
+import { RequestReader } from '../records/reader.ts';
 
 /** Grafana gives up after 30 s. */
 export const TIMEOUT_MS = 25_000;
@@ -60,7 +60,7 @@ export class SeriesRequest {
   readonly #context: SeriesContext;
   readonly #request: FastifyRequest;
   readonly #reply: FastifyReply;
-  readonly #reader: RecordReader;
+  readonly #reader: RequestReader;
   readonly #quota: ReadQuota;
   readonly #unconfirmed = new Set<Partition>();
   #mayLackRedirects = false;
@@ -71,7 +71,7 @@ export class SeriesRequest {
     this.#context = context;
     this.#request = request;
     this.#reply = reply;
-    this.#reader = new RecordReader(context.target.hub, context.limits, request, reply.raw);
+    this.#reader = new RequestReader(context.target.hub, context.limits, request, reply.raw);
     this.messaging = context.target.messaging;
     this.#quota = admitRead(context.target.hub, request.principal, reply.raw);
     const release = context.limits.series.acquire(request.principal);

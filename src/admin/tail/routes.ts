@@ -26,7 +26,7 @@ import {
   visibleEndOffset,
 } from '../records/list-route.ts';
 import { POSITION_FORMS } from '../records/position.ts';
-import { RecordReader } from '../records/reader.ts';
+import { RequestReader } from '../records/reader.ts';
 import { requireCurrentTopic, selectPartitions } from '../topics/errors.ts';
 import { parseEventId, type TailPosition } from './position.ts';
 import { TailRateLimiter, type TailRates } from './rate-limit.ts';
@@ -121,7 +121,7 @@ export function tailRoute(
       const topic = await requireCurrentTopic(hub, request.params.topic, request.query.partition);
       const decoder = await openDecoder(target, request, topic.name, query);
       const filter = createRecordFilter(query, topic.name, target, decoder);
-      const reader = new RecordReader(hub, limits, request, reply.raw);
+      const reader = new RequestReader(hub, limits, request, reply.raw);
       const search = { hub, filter, reader, upTo: isolationToVisibility(query) };
       const position = await startPosition(topic, query, headers['last-event-id'], search);
       const currentTopic = refreshTopic(topic, position, query.partition === undefined);

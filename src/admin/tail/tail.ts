@@ -20,7 +20,7 @@ import type { RecordFilter } from '../records/filter.ts';
 import { IndexedSeek } from '../records/indexed-seek.ts';
 import { type RecordEncodings, recordJson } from '../records/json.ts';
 import { mqttTopicMember } from '../records/mqtt-topic.ts';
-import { NO_RECORDS, type RecordReader } from '../records/reader.ts';
+import { NO_RECORDS, type RequestReader } from '../records/reader.ts';
 import { formatEventId, type TailPosition } from './position.ts';
 import type { TailRateLimiter } from './rate-limit.ts';
 
@@ -41,7 +41,7 @@ export interface TailOptions {
   readonly overflow: 'drop' | 'wait';
   readonly rateLimit: TailRateLimiter;
   readonly quota: ReadQuota;
-  readonly reader: Pick<RecordReader, 'read'>;
+  readonly reader: Pick<RequestReader, 'read'>;
   readonly output: PassThrough;
   /** Checked before each partition read is sent, and every TICK_MS. The tail ends once it returns false. */
   isAuthorized(): boolean;

@@ -25,7 +25,7 @@ import type { Destination } from './destination.ts';
 import { errorText } from './error-text.ts';
 import { FileSchedule } from './file-schedule.ts';
 import type { PendingRecords } from './pending-records.ts';
-import { type RecordReader, unreadable } from './record-reader.ts';
+import { type SinkReader, unreadable } from './record-reader.ts';
 import type { SinkStatus } from './sink-status.ts';
 import { type GivenUpRuns, Undelivered } from './undelivered.ts';
 import {
@@ -44,7 +44,7 @@ export interface CopierContext {
   readonly options: SinkOptions;
   readonly status: SinkStatus;
   readonly writer: SinkWriter;
-  readonly reader: RecordReader;
+  readonly reader: SinkReader;
   readonly attempts: Attempts;
   readonly stopping: Cancellation;
   readonly isPaused: boolean;
@@ -229,7 +229,7 @@ export class PartitionCopier {
     return this.undelivered.has(offset) ? 'rejected' : 'finished';
   }
 
-  /** See {@link RecordReader.count}. */
+  /** See {@link SinkReader.count}. */
   count(span: Span, deadlineMs: number): Promise<SpanCount> {
     return this.#context.reader.count(span, deadlineMs);
   }

@@ -35,7 +35,7 @@ export interface RecordServices {
 const PARTS = ['key', 'value'] as const;
 const COUNT_READ_BYTES = 64 * 1024;
 
-export class RecordReader {
+export class SinkReader {
   readonly #hub: Hub;
   readonly #options: SinkOptions;
   readonly #services: RecordServices;
@@ -76,7 +76,7 @@ export class RecordReader {
   /** Counts the records that the sink selects. Offsets beyond the monotonic deadline, or that cannot be read, count as records. */
   async count({ partition, offset: start, endOffset }: Span, deadlineMs: number): Promise<SpanCount> {
     // This reader's decoders must see only the records that are sent.
-    const reader = new RecordReader(
+    const reader = new SinkReader(
       this.#hub,
       { ...this.#options, decodes: false },
       this.#services,

@@ -30,7 +30,7 @@ import type { DeadLetterBlocked } from './dead-letters.ts';
 import { Destination } from './destination.ts';
 import { errorText } from './error-text.ts';
 import { type CopierContext, PartitionCopier } from './partition-copier.ts';
-import { RecordReader, type RecordServices } from './record-reader.ts';
+import { type RecordServices, SinkReader } from './record-reader.ts';
 import type { SinkStatus } from './sink-status.ts';
 import { initializeCursors, isSource, sourcePartitions } from './sources.ts';
 import type { ObjectStore, SinkWriter, WriterContext } from './writer.ts';
@@ -347,7 +347,7 @@ export class RunningSink {
       options,
       status,
       writer,
-      reader: new RecordReader(hub, options, services, writer),
+      reader: new SinkReader(hub, options, services, writer),
       attempts: this.#attempts,
       stopping: this.#stopping,
       isPaused: this.pausedAtMs !== undefined,

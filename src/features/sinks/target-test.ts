@@ -11,7 +11,7 @@ import { offsetBefore } from '../../../protocols/records/lag.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { errorText, safeText } from './error-text.ts';
 import { fileWarnings } from './file-warnings.ts';
-import { RecordReader, type RecordServices } from './record-reader.ts';
+import { type RecordServices, SinkReader } from './record-reader.ts';
 import { sourcePartitions } from './sources.ts';
 import { RecordRejected, type SinkRecord, type SinkWriter } from './writer.ts';
 
@@ -70,7 +70,7 @@ export async function testTarget(test: TargetTest, signal: AbortSignal): Promise
 
 /** Oldest first. */
 async function newestRecords({ hub, sink, services, writer, mayRead }: TargetTest): Promise<Sample[]> {
-  const reader = new RecordReader(hub, sink, services, writer);
+  const reader = new SinkReader(hub, sink, services, writer);
   const endMs = hub.clock.monotonic() + SEARCH_MS;
   await hub.cluster.multiNode?.dataPlane.refreshOffsets();
   const sources = sourcePartitions(hub, sink)
@@ -93,7 +93,7 @@ async function newestRecords({ hub, sink, services, writer, mayRead }: TargetTes
 }
 
 async function lastRecords(
-  reader: RecordReader,
+  reader: SinkReader,
   source: Partition,
   window: number,
   hasTime: () => boolean,

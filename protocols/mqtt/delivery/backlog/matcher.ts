@@ -15,7 +15,7 @@ import type { LogSource, Remainder, StartedSubscription } from '../../sessions/s
 import { matchRemainders } from '../../sessions/subscriptions/remainder.ts';
 import { hasStarted } from '../../sessions/subscriptions/session-subscription.ts';
 import type { RestrictedSubscriber } from './readable-filters.ts';
-import type { RecordReader } from './record-reader.ts';
+import type { DeliveryReader } from './record-reader.ts';
 import type { Subscriber } from './rule.ts';
 
 /** A connected session, a shared group or a stored session. */
@@ -73,7 +73,7 @@ export class Matcher {
     this.#treeVersion = version;
   }
 
-  topicOf(record: RecordReader, source: LogSource, wasOffline: boolean): Match<Session> {
+  topicOf(record: DeliveryReader, source: LogSource, wasOffline: boolean): Match<Session> {
     const name = wasOffline ? record.queuedName(source, this.#subscriber.passedStamp) : source.name;
     return this.#ownMatchesLeft > 0 || this.#session === undefined
       ? record.matchName(source, name)

@@ -3,7 +3,7 @@
 import type { Clock, RecordRange, Timer } from '../../../port/index.ts';
 import type { QueueCursor } from './queue-cursor.ts';
 import type { ReaderPool } from './reader-pool.ts';
-import type { RecordReader } from './record-reader.ts';
+import type { DeliveryReader } from './record-reader.ts';
 
 const KEPT_BYTES_TOTAL_MAX = 32 * 1024 * 1024;
 const KEPT_BYTES_MAX = 8 * 1024 * 1024;
@@ -14,7 +14,7 @@ const IDLE_MS = 2000;
 
 export interface OpenRange {
   readonly range: RecordRange;
-  readonly reader: RecordReader;
+  readonly reader: DeliveryReader;
 }
 
 export interface KeptRangesBudget {

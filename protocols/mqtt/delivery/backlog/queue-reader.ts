@@ -22,7 +22,7 @@ import type { BlockPlace, QueueCursor } from './queue-cursor.ts';
 import { QueueSearch, type SearchWindow } from './queue-search.ts';
 import { isForOthers } from './readable-filters.ts';
 import type { ReaderPool } from './reader-pool.ts';
-import type { RecordReader } from './record-reader.ts';
+import type { DeliveryReader } from './record-reader.ts';
 import { type Verdict, verdictOf } from './rule.ts';
 import { SHARED_BYTES_MAX } from './shared-blocks.ts';
 import type { SharedReading } from './shared-reading.ts';
@@ -476,7 +476,7 @@ export class QueueReader {
     return undefined;
   }
 
-  #offer(cursor: QueueCursor, record: RecordReader, stampMax: number): Offer {
+  #offer(cursor: QueueCursor, record: DeliveryReader, stampMax: number): Offer {
     const { source, offset } = cursor;
     try {
       const match = this.#matcher.topicOf(record, source, offset < cursor.offlineEnd);

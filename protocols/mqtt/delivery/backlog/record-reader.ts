@@ -11,7 +11,7 @@ import { DecodedRecord } from './decoded-record.ts';
 /** A shorter range is a few lone messages, such as the commands to a fleet. */
 const BURST_BYTES_MIN = 4096;
 
-interface RecordReaderOptions {
+interface DeliveryReaderOptions {
   readonly cursor: RecordCursor;
   readonly clock: Clock;
   readonly topics: RecordTopics<Session>;
@@ -19,7 +19,7 @@ interface RecordReaderOptions {
   readonly names?: RecordTopics<Session>;
 }
 
-export class RecordReader extends DecodedRecord {
+export class DeliveryReader extends DecodedRecord {
   readonly #cursor: RecordCursor;
   readonly #topics: RecordTopics<Session>;
   readonly #names: RecordTopics<Session>;
@@ -40,7 +40,7 @@ export class RecordReader extends DecodedRecord {
   /** A view of the cursor's bytes, created on demand. */
   #view: DataView | undefined;
 
-  constructor(options: RecordReaderOptions) {
+  constructor(options: DeliveryReaderOptions) {
     super(new MessageView(), options.clock);
     this.#cursor = options.cursor;
     this.#topics = options.topics;

@@ -3,7 +3,7 @@ import type { Clock } from '../../../port/index.ts';
 import type { Session } from '../../sessions/live/session.ts';
 import { findDelivery } from '../../sessions/subscriptions/deliveries.ts';
 import type { LogSource } from '../../sessions/subscriptions/log-source.ts';
-import type { RecordReader } from './record-reader.ts';
+import type { DeliveryReader } from './record-reader.ts';
 import { Selection } from './selection.ts';
 import { type Recipients, SharedRecord } from './shared-record.ts';
 
@@ -50,7 +50,7 @@ export class SharedBlock {
   }
 
   /** Adds the reader's current record. */
-  add(reader: RecordReader): void {
+  add(reader: DeliveryReader): void {
     const match = reader.match(this.source);
     if (match.deferred !== undefined) for (const session of match.deferred) this.#deferred.add(session);
     const known = this.#groups.get(match.deliveries);

@@ -2,7 +2,7 @@ import type { Clock } from '../../../port/index.ts';
 import type { Session } from '../../sessions/live/session.ts';
 import type { Delivery, Match } from '../../sessions/subscriptions/deliveries.ts';
 import { DecodedRecord } from './decoded-record.ts';
-import type { RecordReader } from './record-reader.ts';
+import type { DeliveryReader } from './record-reader.ts';
 
 export type Recipients = readonly Delivery<Session>[];
 
@@ -13,7 +13,7 @@ export class SharedRecord extends DecodedRecord {
   readonly topic: string;
   readonly recipients: Recipients;
 
-  constructor(reader: RecordReader, match: Match<Session>, clock: Clock) {
+  constructor(reader: DeliveryReader, match: Match<Session>, clock: Clock) {
     super(reader.readToKeep(match), clock);
     this.logSource = reader.logSource;
     this.offset = reader.offset;

@@ -15,7 +15,7 @@ import { ANY_LEVEL, commonFirstLevel, type LogSource } from '../../sessions/subs
 import { hasStarted } from '../../sessions/subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../../sessions/subscriptions/subscription-tree.ts';
 import type { ReaderPool } from '../backlog/reader-pool.ts';
-import type { RecordReader } from '../backlog/record-reader.ts';
+import type { DeliveryReader } from '../backlog/record-reader.ts';
 import { verdictOf } from '../backlog/rule.ts';
 import type { SharedBlocks } from '../backlog/shared-blocks.ts';
 import type { OrderedPartition, OrderedTopic } from '../order/ordered-partition.ts';
@@ -309,7 +309,7 @@ export class Dispatcher implements LogSource {
   }
 
   /** Dispatches a range. Returns a promise if it had to wait before finishing. */
-  #dispatch(range: RecordRange, reader: RecordReader, token: object): undefined | Promise<void> {
+  #dispatch(range: RecordRange, reader: DeliveryReader, token: object): undefined | Promise<void> {
     if (this.#leaderlessStarts.size > 0) this.#excludeEarlierBatches(range);
     const wait = this.#sendRange(range, reader, token);
     return wait && this.#finishRange(wait, range, reader, token);
@@ -329,7 +329,7 @@ export class Dispatcher implements LogSource {
   async #finishRange(
     firstWait: Promise<void>,
     range: RecordRange,
-    reader: RecordReader,
+    reader: DeliveryReader,
     token: object,
   ): Promise<void> {
     for (let wait: Promise<void> | undefined = firstWait; wait; wait = this.#sendRange(range, reader, token))
@@ -337,7 +337,7 @@ export class Dispatcher implements LogSource {
   }
 
   /** Continues with a range. If it returns a promise, call it again when that resolves. */
-  #sendRange(range: RecordRange, reader: RecordReader, token: object): undefined | Promise<void> {
+  #sendRange(range: RecordRange, reader: DeliveryReader, token: object): undefined | Promise<void> {
     if (this.#closed || token !== this.#tailerToken) return undefined;
     // A delivery can close a session, which then stores its cursors in the middle of the range.
     this.#options.onMoved(this);
@@ -382,7 +382,7 @@ export class Dispatcher implements LogSource {
     this.#steps = STEPS_PER_CHECK;
   }
 
-  #endRange(range: RecordRange, reader: RecordReader, passedStamp = 0): void {
+  #endRange(range: RecordRange, reader: DeliveryReader, passedStamp = 0): void {
     this.#endRun();
     this.#options.readers.close(reader, range);
     if (range.nextOffset >= this.#runEnd) {
@@ -404,7 +404,7 @@ export class Dispatcher implements LogSource {
   }
 
   /** Returns a promise, without sending, if the record must wait its turn. An error drops only this record. */
-  #sendRecord(reader: RecordReader): undefined | Promise<void> {
+  #sendRecord(reader: DeliveryReader): undefined | Promise<void> {
     try {
       return this.#send(reader);
     } catch (error) {
@@ -430,7 +430,7 @@ export class Dispatcher implements LogSource {
     this.#onSettled();
   }
 
-  #send(reader: RecordReader): undefined | Promise<void> {
+  #send(reader: DeliveryReader): undefined | Promise<void> {
     if (this.#isNameUnwatched && reader.isUnderNameOf(this)) {
       this.#noteTopic(this.#kafkaTopic);
       return undefined;
@@ -529,7 +529,7 @@ export class Dispatcher implements LogSource {
     }
   }
 
-  #sendLive(reader: RecordReader, match: Match<Session>, deliveries: readonly Delivery<Session>[]): void {
+  #sendLive(reader: DeliveryReader, match: Match<Session>, deliveries: readonly Delivery<Session>[]): void {
     const { offset } = reader;
     reader.read(match);
     this.#steps += deliveries.length;
@@ -544,7 +544,7 @@ export class Dispatcher implements LogSource {
   }
 
   /** Returns false if the record is left to the session's reader. */
-  #sendTo(reader: RecordReader, delivery: Delivery<Session>, topic: string, offset: number): boolean {
+  #sendTo(reader: DeliveryReader, delivery: Delivery<Session>, topic: string, offset: number): boolean {
     const session = delivery.subscriber;
     const { lag } = session;
     if (lag?.defers(this, offset, this.#stamp)) return false;

@@ -29,7 +29,7 @@ import { readableEndOf } from '../backlog/log-reads.ts';
 import { PASSES_MAX } from '../backlog/queue-reader.ts';
 import { Queues, type QueuesOptions } from '../backlog/queues.ts';
 import { ReaderPool } from '../backlog/reader-pool.ts';
-import type { RecordReader } from '../backlog/record-reader.ts';
+import type { DeliveryReader } from '../backlog/record-reader.ts';
 import { SharedBlocks } from '../backlog/shared-blocks.ts';
 import { Audiences } from './audiences.ts';
 import { BacklogSources } from './backlog-sources.ts';
@@ -60,7 +60,7 @@ interface DispatchersOptions
   readonly topics: RecordTopics<Session>;
   readonly settings: QueuesOptions['settings'];
   readonly commandsOf?: NonNullable<QueuesOptions['commandsOf']>;
-  createReader(): RecordReader;
+  createReader(): DeliveryReader;
   /** 0 = no limit. */
   qos0LagMaxMs(): number;
 }

@@ -14,7 +14,7 @@ import { scanSubscriptions } from '../../sessions/subscriptions/deliveries.ts';
 import type { LogSource } from '../../sessions/subscriptions/log-source.ts';
 import type { MessageView } from '../../wire/records/message-view.ts';
 import type { Queues } from '../backlog/queues.ts';
-import type { RecordReader } from '../backlog/record-reader.ts';
+import type { DeliveryReader } from '../backlog/record-reader.ts';
 import { ResendBatches } from './resend-batches.ts';
 
 export interface InFlightCopies {
@@ -24,7 +24,7 @@ export interface InFlightCopies {
 
 export interface ResumptionOptions {
   readonly hub: Hub;
-  readonly reader: RecordReader;
+  readonly reader: DeliveryReader;
   readonly queues: Queues;
   copiesOf(session: Session, inFlight: readonly LogPosition[]): InFlightCopies;
   sourceOf(position: LogPosition): LogSource | undefined;
@@ -145,7 +145,7 @@ function resend(
   message: MessageView,
   kafkaTopic: string,
   isTooOld = false,
-  record?: RecordReader,
+  record?: DeliveryReader,
 ): 'blocked' | undefined {
   const { topicName, propertiesLength, payloadStart, payloadEnd } = message;
   const bytes = message.topic.length + propertiesLength + payloadEnd - payloadStart;

@@ -2,7 +2,7 @@
 // partition can reach the table after a later record of another.
 import { SizedCache } from '../../../../storage/base/sized-cache.ts';
 import { stringBytes } from '../../wire/limits/strings.ts';
-import type { TopicIndex } from './topic-index.ts';
+import type { RetainedIndex } from './topic-index.ts';
 
 /** Memory for the most recently cleared topics. Beyond it, a delayed earlier message can be retained. */
 const CLEARED_BYTES_MAX = 4 * 1024 * 1024;
@@ -15,12 +15,12 @@ export interface StampedChange {
 }
 
 export class ChangeOrder {
-  readonly #index: TopicIndex;
+  readonly #index: RetainedIndex;
   /** Each topic's last change, while it is being written. */
   readonly #writing = new Map<string, StampedChange>();
   readonly #clearedStamps = new SizedCache<number>(CLEARED_BYTES_MAX);
 
-  constructor(index: TopicIndex) {
+  constructor(index: RetainedIndex) {
     this.#index = index;
   }
 

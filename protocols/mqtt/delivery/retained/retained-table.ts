@@ -28,7 +28,7 @@ import { RetainedSnapshots } from './snapshots.ts';
 import { TableScan } from './table-scan.ts';
 import { TopicCounts } from './topic-counts.ts';
 import type { RetainedEntry, RetainedTopic, SourcePartition } from './topic-index.ts';
-import { hasExpired, TopicIndex } from './topic-index.ts';
+import { hasExpired, RetainedIndex } from './topic-index.ts';
 import { type UnretainedCommands, unretainedOf } from './unretained-commands.ts';
 
 export const RETAINED_TABLE = '__mqtt_retained';
@@ -90,7 +90,7 @@ interface LogStats {
 }
 
 export class RetainedTable {
-  readonly index = new TopicIndex();
+  readonly index = new RetainedIndex();
   readonly snapshots = new RetainedSnapshots(this.index);
   readonly unretained: UnretainedCommands;
   /** By MQTT topic. A mark may name an earlier message, and is deleted when its topic is cleared. */

@@ -67,7 +67,7 @@ class Node implements RetainedTopic {
   }
 }
 
-export class TopicIndex {
+export class RetainedIndex {
   /** Includes the publishes that have been admitted but are not indexed yet. */
   readonly usage = new RetainedUsage();
   readonly #root = new Node(undefined, '');

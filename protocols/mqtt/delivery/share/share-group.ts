@@ -9,7 +9,7 @@ import type { LogPosition } from '../../sessions/state-records/log-positions.ts'
 import type { Delivery } from '../../sessions/subscriptions/deliveries.ts';
 import { type LogSource, type Origin, originAt } from '../../sessions/subscriptions/log-source.ts';
 import type { MessageView } from '../../wire/records/message-view.ts';
-import type { RecordReader } from '../backlog/record-reader.ts';
+import type { DeliveryReader } from '../backlog/record-reader.ts';
 import { verdictOf } from '../backlog/rule.ts';
 import type { Dispatchers } from '../dispatch/dispatchers.ts';
 import { readDelivered, tryReadDelivered } from '../durable/resumption.ts';
@@ -24,7 +24,7 @@ interface SharedGroupOptions {
   readonly session: SessionOptions;
   readonly hub: Hub;
   readonly dispatchers: Dispatchers;
-  readonly reader: RecordReader;
+  readonly reader: DeliveryReader;
   /** Messages that previous members did not acknowledge. */
   readonly unacknowledged: readonly LogPosition[];
   /** Whether the rules let the principal use the share name. */

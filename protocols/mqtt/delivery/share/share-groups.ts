@@ -18,7 +18,7 @@ import { decodePositions, encodePositions } from '../../sessions/state-records/l
 import type { GroupRecords } from '../../sessions/state-records/share-record.ts';
 import { decodeGroup, encodeGroup } from '../../sessions/state-records/share-record.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../wire/output/output.ts';
-import type { RecordReader } from '../backlog/record-reader.ts';
+import type { DeliveryReader } from '../backlog/record-reader.ts';
 import type { Dispatchers } from '../dispatch/dispatchers.ts';
 import { type GroupMember, SharedGroup } from './share-group.ts';
 import { ShareNames } from './share-names.ts';
@@ -41,7 +41,7 @@ export interface SharedGroupsOptions {
   readonly dispatchers: Dispatchers;
   readonly counters: MqttCounters;
   readonly outcomes: Outcomes;
-  readonly reader: RecordReader;
+  readonly reader: DeliveryReader;
   readonly records: GroupRecords;
   groupsMax(): number;
   /** Counts the groups of all partitions that this node coordinates. */

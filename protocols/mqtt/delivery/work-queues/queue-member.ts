@@ -21,7 +21,7 @@ import { isFailure, REASON } from '../../reason-codes.ts';
 import type { QueueDeparture, Session } from '../../sessions/live/session.ts';
 import type { LogSource } from '../../sessions/subscriptions/log-source.ts';
 import { DELIVERY_COUNT_PROPERTY } from '../../wire/output/message-output.ts';
-import type { RecordReader } from '../backlog/record-reader.ts';
+import type { DeliveryReader } from '../backlog/record-reader.ts';
 import type { Dispatchers } from '../dispatch/dispatchers.ts';
 
 const POLL_WAIT_MS = 10_000;
@@ -40,7 +40,7 @@ const DELIVERY_COUNT_NAME = Buffer.from(DELIVERY_COUNT_PROPERTY);
 
 export interface MemberContext {
   readonly hub: Hub;
-  readonly reader: RecordReader;
+  readonly reader: DeliveryReader;
   readonly dispatchers: Dispatchers;
   readonly counters: MqttCounters;
   /** Connected clients by client identifier. */

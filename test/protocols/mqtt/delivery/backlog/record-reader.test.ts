@@ -2,7 +2,7 @@
 import { fc, test } from '@fast-check/vitest';
 import { describe, expect } from 'vitest';
 import { NO_MAPPINGS } from '../../../../../protocols/mapping/mappings.ts';
-import { RecordReader } from '../../../../../protocols/mqtt/delivery/backlog/record-reader.ts';
+import { DeliveryReader } from '../../../../../protocols/mqtt/delivery/backlog/record-reader.ts';
 import type { Session, SessionSubscription } from '../../../../../protocols/mqtt/sessions/live/session.ts';
 import { MatchCache } from '../../../../../protocols/mqtt/sessions/subscriptions/deliveries.ts';
 import type { LogSource } from '../../../../../protocols/mqtt/sessions/subscriptions/log-source.ts';
@@ -67,9 +67,9 @@ function rangeOf(shapes: readonly number[]): RecordRange {
   return { bytes: chunk.bytes, start: 0, end: writer.byteLength, nextOffset: shapes.length };
 }
 
-function newReader(): RecordReader {
+function newReader(): DeliveryReader {
   const topics = new RecordTopics<Session>(new MatchCache(new SubscriptionTree<SessionSubscription>()));
-  return new RecordReader({
+  return new DeliveryReader({
     cursor: new BatchCursor(),
     clock: SYSTEM_CLOCK,
     topics,
@@ -77,7 +77,7 @@ function newReader(): RecordReader {
 }
 
 /** @param isRead false simulates a record without subscribers, which is matched but not decoded */
-function decode(reader: RecordReader, isRead: boolean): unknown {
+function decode(reader: DeliveryReader, isRead: boolean): unknown {
   const match = reader.match(source);
   if (!isRead) return match.topic;
   reader.read(match);
@@ -95,7 +95,7 @@ function decode(reader: RecordReader, isRead: boolean): unknown {
   ];
 }
 
-describe('RecordReader', () => {
+describe('DeliveryReader', () => {
   const record = fc.record({ shape: fc.nat(SHAPES.length - 1), isRead: fc.boolean() });
 
   test.prop([fc.array(record, { minLength: 1, maxLength: 40 })])(

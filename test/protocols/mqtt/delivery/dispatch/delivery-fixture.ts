@@ -6,7 +6,7 @@ import mqttPacket from 'mqtt-packet';
 import { NO_MAPPINGS } from '../../../../../protocols/mapping/mappings.ts';
 import { ALL_TOPICS } from '../../../../../protocols/mapping/redirects.ts';
 import { newCounters } from '../../../../../protocols/mqtt/counters.ts';
-import { RecordReader } from '../../../../../protocols/mqtt/delivery/backlog/record-reader.ts';
+import { DeliveryReader } from '../../../../../protocols/mqtt/delivery/backlog/record-reader.ts';
 import { Dispatchers } from '../../../../../protocols/mqtt/delivery/dispatch/dispatchers.ts';
 import { PublishOrder } from '../../../../../protocols/mqtt/delivery/order/publish-order.ts';
 import { DEFAULT_OPTIONS } from '../../../../../protocols/mqtt/options.ts';
@@ -153,7 +153,7 @@ export class DeliveryFixture {
   readonly dispatchers: Dispatchers;
   readonly #queue = new FlushQueue((flush) => setImmediate(flush));
   readonly #buffers = new OutputBuffers();
-  readonly newReader: () => RecordReader;
+  readonly newReader: () => DeliveryReader;
   readonly #record = new PublishRecordWriter();
   readonly #order = new PublishOrder(this.hub);
   readonly #lastPartitions = new Map<string | undefined, FakePartition>();
@@ -164,7 +164,7 @@ export class DeliveryFixture {
     const { hub, counters } = this;
     // Otherwise every scope is everything.
     hub.mapping.redirects.addMark(ALL_TOPICS, 'listed');
-    this.newReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics });
+    this.newReader = () => new DeliveryReader({ cursor: hub.cursor(), clock: hub.clock, topics });
     this.dispatchers = new Dispatchers({
       settings: this.settings,
       hub,

@@ -4,7 +4,10 @@ import {
   isScanCheaper,
   type ScanInputs,
 } from '../../../../../protocols/mqtt/delivery/retained/scan-choice.ts';
-import { TopicIndex, type TopicWalk } from '../../../../../protocols/mqtt/delivery/retained/topic-index.ts';
+import {
+  RetainedIndex,
+  type TopicWalk,
+} from '../../../../../protocols/mqtt/delivery/retained/topic-index.ts';
 
 const ENTRY = {
   statePartition: 0,
@@ -18,7 +21,7 @@ const ENTRY = {
 
 /** Indexes two topics per device, plus `site/0/rare`. */
 function scanInputs(devices: number, overrides: Partial<ScanInputs> = {}) {
-  const index = new TopicIndex();
+  const index = new RetainedIndex();
   for (let number = 0; number < devices; number++) {
     index.set(`site/${number}/temp`, ENTRY);
     index.set(`site/${number}/hum`, ENTRY);

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { RetainedEntry } from '../../../../../protocols/mqtt/delivery/retained/topic-index.ts';
-import { TopicIndex } from '../../../../../protocols/mqtt/delivery/retained/topic-index.ts';
+import { RetainedIndex } from '../../../../../protocols/mqtt/delivery/retained/topic-index.ts';
 import { TestClock } from '../../../../helpers/clocks.ts';
 import { naiveMatches } from '../../sessions/subscriptions/naive-matcher.ts';
 
@@ -21,7 +21,7 @@ function entry(stateOffset: number, changes: Partial<RetainedEntry> = {}): Retai
 }
 
 /** Offsets of the entries that a filter finds, ascending. */
-function matchingOffsets(index: TopicIndex, filter: string): number[] {
+function matchingOffsets(index: RetainedIndex, filter: string): number[] {
   const walk = index.walk(filter);
   const offsets: number[] = [];
   for (let topic = walk.next(); topic !== undefined; topic = walk.next()) {
@@ -38,7 +38,7 @@ const filterName = fc
     fc.boolean().map((endsWithHash) => (endsWithHash ? [...levels, '#'] : levels).join('/')),
   );
 
-describe('TopicIndex', () => {
+describe('RetainedIndex', () => {
   it('agrees with a naive matcher after random inserts and deletes', async () => {
     const change = fc.tuple(
       topicName.filter((name) => name !== ''),
@@ -49,7 +49,7 @@ describe('TopicIndex', () => {
         fc.array(change, { maxLength: 60 }),
         fc.array(filterName, { minLength: 1 }),
         (changes, filters) => {
-          const index = new TopicIndex();
+          const index = new RetainedIndex();
           const model = new Map<string, number>();
           for (const [offset, [topic, isSet]] of changes.entries()) {
             if (isSet) {
@@ -76,7 +76,7 @@ describe('TopicIndex', () => {
   });
 
   it('visits only the branches and the leaf for a filter without wildcards', () => {
-    const index = new TopicIndex();
+    const index = new RetainedIndex();
     for (let number = 0; number < 5000; number++) index.set(`plant/${number}/temp`, entry(number));
     const walk = index.walk('plant/4711/temp');
     expect(walk.next()?.entry?.stateOffset).toBe(4711);
@@ -85,7 +85,7 @@ describe('TopicIndex', () => {
   });
 
   it('pauses a walk at its step budget', () => {
-    const index = new TopicIndex();
+    const index = new RetainedIndex();
     for (let number = 0; number < 1000; number++) index.set(`a/${number}/b/c`, entry(number));
     const walk = index.walk('+/+/+/nothing');
     expect(walk.next(100)).toBeUndefined();
@@ -95,7 +95,7 @@ describe('TopicIndex', () => {
   });
 
   it('skips topics deleted during a walk', () => {
-    const index = new TopicIndex();
+    const index = new RetainedIndex();
     for (let number = 0; number < 10; number++) index.set(`a/${number}`, entry(number));
     const walk = index.walk('a/+');
     const first = walk.next()!.entry!.stateOffset;
@@ -114,7 +114,7 @@ describe('TopicIndex', () => {
         fc.array(names, { minLength: 40, maxLength: 80 }),
         filterName,
         (stable, toggled, filter) => {
-          const index = new TopicIndex();
+          const index = new RetainedIndex();
           for (const [offset, topic] of stable.entries()) index.set(topic, entry(offset));
           const changes = toggled.filter((topic) => !stable.includes(topic));
           for (const topic of changes) index.set(topic, entry(-1));
@@ -132,7 +132,7 @@ describe('TopicIndex', () => {
   });
 
   it('keeps one node for a deep topic, also after its neighbours are gone', () => {
-    const index = new TopicIndex();
+    const index = new RetainedIndex();
     const prefix = (depth: number) => 'a/'.repeat(depth);
     index.set(`${prefix(127)}a`, entry(1));
     for (let depth = 1; depth < 127; depth++) index.set(`${prefix(depth)}b`, entry(2));
@@ -143,7 +143,7 @@ describe('TopicIndex', () => {
   });
 
   it('lists expired topics', () => {
-    const index = new TopicIndex();
+    const index = new RetainedIndex();
     index.set('a/b', entry(1, { expiresAtMs: 100 }));
     index.set('/c', entry(2, { expiresAtMs: 200 }));
     index.set('d', entry(3));
@@ -155,7 +155,7 @@ describe('TopicIndex', () => {
   });
 
   it('deletes all entries of a table partition', () => {
-    const index = new TopicIndex();
+    const index = new RetainedIndex();
     for (let number = 0; number < 10; number++)
       index.set(`a/${number}`, entry(number, { statePartition: number % 2 }));
     index.deletePartition(0);

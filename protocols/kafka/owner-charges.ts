@@ -10,7 +10,7 @@ export interface Owned {
   owner: string | undefined;
 }
 
-export class Ledger<Entry extends Owned> {
+export class OwnerCharges<Entry extends Owned> {
   readonly #share = new FairShare(0);
   readonly #charges = new Map<Entry, { owner: string | undefined; amount: number }>();
   readonly #limit: () => number;
@@ -58,8 +58,8 @@ export class Ledger<Entry extends Owned> {
   }
 }
 
-/** A ledger that charges 1 per entry, and also refuses new entries while memory is short. */
-export class CountLedger<Entry extends Owned> extends Ledger<Entry> {
+/** Charges 1 per entry, and also refuses new entries while memory is short. */
+export class OwnerCounts<Entry extends Owned> extends OwnerCharges<Entry> {
   readonly #hub: Hub;
   readonly #reserve: ShortageReserve;
 
