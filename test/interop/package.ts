@@ -11,7 +11,7 @@ import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import type { InteropCase } from './case.ts';
 
 const repository = join(import.meta.dirname, '..', '..');
-/** Catches files or dependencies that are packed by mistake. The package has about 5.7 MiB. */
+/** Catches files or dependencies that are packed by mistake. The package is just below this limit. */
 const PACKED_BYTES_MAX = 6 * 2 ** 20;
 const INSTALL_MS = 300_000;
 /** Moves the listeners of the default configuration to free ports. */
