@@ -34,6 +34,8 @@ import { Warnings } from './warnings.ts';
 
 const OVERDUE_GRACE_MS = 5 * 60_000;
 const RETRY_MS_MAX = 60_000;
+/** An election fails briefly while a node starts or stops. Repeating it does not contact the target. */
+const ELECTION_RETRY_MS = 5000;
 /** Captures per attempt, if retention, compaction or a topic's deletion keeps overtaking the upload. */
 const CAPTURES_MAX = 5;
 /** From this capture on, a point is written without the records that retention deletes during its upload. */
@@ -89,6 +91,7 @@ export class PointTaker {
   #pauseMs: number | undefined;
   /** In a cluster, the outcome of the last election. */
   #term: number | undefined;
+  #hasElectionFailed = false;
   #standby: { readonly coordinator: number; readonly warning: string | undefined } | undefined;
 
   constructor(
@@ -181,13 +184,15 @@ export class PointTaker {
     if (this.#stopping.signal.aborted) return;
     const { intervalMs } = this.#config;
     const isWriting = this.#state === 'ok' || this.#state === 'incomplete';
-    const periodMs = isWriting ? intervalMs : Math.min(intervalMs, RETRY_MS_MAX);
+    const retryMs = this.#hasElectionFailed ? ELECTION_RETRY_MS : RETRY_MS_MAX;
+    const periodMs = isWriting ? intervalMs : Math.min(intervalMs, retryMs);
     const delayMs = Math.max(periodMs / 10, startedAtMs + periodMs - clock.monotonic());
     this.#timer = clock.setTimer(delayMs, () => void this.takeNow());
   }
 
   async #attempt(request: PointRequest | undefined): Promise<void> {
     const { log, source } = this.#environment;
+    this.#hasElectionFailed = false;
     try {
       // A node on standby needs new settings too, for its ledger.
       if (this.#repository !== undefined) await this.#connect();
@@ -228,10 +233,15 @@ export class PointTaker {
   /** Resolves to whether this node takes the points. */
   async #campaign(): Promise<boolean> {
     const { source, log } = this.#environment;
-    const role = await source.election?.campaign({
-      status: () => ({ ...this.status(), keyId: this.#keyId }),
-      keepPoint: () => this.keepPoint(),
-    });
+    const role = await source.election
+      ?.campaign({
+        status: () => ({ ...this.status(), keyId: this.#keyId }),
+        keepPoint: () => this.keepPoint(),
+      })
+      .catch((error: unknown) => {
+        this.#hasElectionFailed = true;
+        throw error;
+      });
     if (role === undefined) return true;
     const term = 'term' in role ? role.term : undefined;
     if (term !== this.#term) {
