@@ -91,6 +91,8 @@ export interface LaterChange {
 export interface DeviceCustomers {
   /** False after a restore that could not read the later assignments. `{device}` then matches nothing. */
   readonly isConfirmed: boolean;
+  /** Whether the customer has devices that it cannot see until {@link confirm}. */
+  awaitsConfirmation(customer: string | undefined): boolean;
   of(name: string): string | undefined;
   /** Whether the device has been released, and not assigned since. */
   isMoving(name: string): boolean;

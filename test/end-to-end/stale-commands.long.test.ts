@@ -351,7 +351,7 @@ test('a connection remembers no command whose acknowledgement is stored', async 
   await expectCommands(device, 'OFF');
   // A lookup would itself forget the commands of a stored session.
   vi.spyOn(completions.mock.contexts[0], 'isStored', 'get').mockReturnValue(false);
-  const [repeatable] = adds.mock.contexts;
+  const repeatable = adds.mock.contexts.at(-1);
   expect(repeatable.includes('commands/relay/first')).toBe(false);
   expect(repeatable.includes('commands/relay/second')).toBe(true);
 });

@@ -10,7 +10,7 @@ import { openMetaStore } from '../../../storage/index.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { unpackFixture } from '../../release/data-archive.ts';
 import { startMockS3 } from '../backup/targets/s3-servers.ts';
-import { type Fleet, MODES, openFleet, PASSWORD, startFleet } from './fixture.ts';
+import { type Fleet, MODES, openFleet, PASSWORD, startFleet, tokenOf } from './fixture.ts';
 import { directoryTarget, newDirectory, restore, takePoint } from './restoring.ts';
 
 /** The customers that may read the readings of a-1. */
@@ -176,6 +176,29 @@ test.for(['damaged', 'lost', 'archive'])('customers see nothing until a confirma
   expect(await restored.polylog('devices assign --confirm')).toMatchObject({ exitCode: 0, err: '' });
   expect(readersOf(restored)).toEqual(['borg']);
   expect(readersOf(await restore(`${point} --trial`))).toEqual(['borg']);
+});
+
+test("a customer's session keeps its queue until the confirmation", async () => {
+  const fleet = await startFleet('one node');
+  const login = { clientId: 'app', clean: false, properties: { sessionExpiryInterval: 3600 } };
+  const app = await (await fleet.person('acme')).connect(login);
+  await app.subscribeAsync('readings/#', { qos: 1 });
+  await app.endAsync();
+  await (await fleet.device('a-1')).publishAsync('readings/a-1', 'queued', { qos: 1 });
+  const archive = join(newDirectory(), 'hub.tar');
+  await fleet.polylog(`backup ${archive}`);
+  await fleet.stop();
+
+  const restored = await restore(archive);
+  const url = `mqtt://127.0.0.1:${restored.nodes[0].mqttPort}`;
+  const token = { username: 'acme/ann', password: await tokenOf({ sub: 'ann', org: 'acme' }) };
+  const early = mqtt.connectAsync(url, { ...login, ...token, protocolVersion: 5, reconnectPeriod: 0 }, false);
+  await expect(early).rejects.toThrow("Couldn't connect");
+  // Neither a browser tab nor the session of a user without devices has anything to lose.
+  await (await restored.person('acme')).connect();
+  await (await restored.person('site')).connect(login);
+  await restored.polylog('devices assign --confirm');
+  await (await (await restored.person('acme')).connect(login)).receives('readings/a-1 queued');
 });
 
 test('an assignment fails loudly while the target is unavailable, and is stored later', async () => {

@@ -2,7 +2,13 @@
 
 import { assert } from '../../../../storage/base/assert.ts';
 import { hasWaiting, nextSlice } from '../../../../storage/base/scheduler.ts';
-import { isQualified, qualify, qualifyingCustomer, unqualify } from '../../../access/customers.ts';
+import {
+  customerOfUser,
+  isQualified,
+  qualify,
+  qualifyingCustomer,
+  unqualify,
+} from '../../../access/customers.ts';
 import { ownerOf } from '../../../access/owners.ts';
 import { extendPrincipal } from '../../../access/principals.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../../access/stale-security.ts';
@@ -222,8 +228,12 @@ function acceptAs(
   client.authentication.claimClientId(connect.principal);
   if (isBridgeSession(context.options.bridges, clientId) && !isLocalBridge(principal))
     throw badClientId('The client ID is reserved for a bridge of this server');
-  if (context.hub.users.deviceLogins?.customers.laterChangeOf(principal.name) !== undefined)
+  const customers = context.hub.users.deviceLogins?.customers;
+  if (customers?.laterChangeOf(principal.name) !== undefined)
     throw unavailableError("The device's move or erasure is being repeated after a restore");
+  // The session would skip its queued messages, because it may not read them yet.
+  if (!packet.clean && customers?.awaitsConfirmation(customerOfUser(principal)))
+    throw unavailableError('The session can resume after "polylog devices assign --confirm"');
   const previous = context.clients.get(clientId);
   previous?.finishDeparture();
   claimSlot(connect);

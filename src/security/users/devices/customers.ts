@@ -29,6 +29,11 @@ export class HubDeviceCustomers implements DeviceCustomers {
     return this.#assignments.isConfirmed;
   }
 
+  awaitsConfirmation(customer: string | undefined): boolean {
+    if (this.isConfirmed || customer === undefined) return false;
+    return this.#assignments.entries.values().some((entry) => entry.customer === customer);
+  }
+
   of(name: string): string | undefined {
     return this.#assignments.entries.get(name)?.customer;
   }
