@@ -19,7 +19,7 @@ export const storageSchema = z
       .meta({
         description: 'Maximum time that records remain unflushed when `flush_messages` is above 1.',
       }),
-    flush_linger: duration(0, 250).prefault('2ms').meta({
+    flush_linger: duration(0, 250).prefault('4ms').meta({
       restart: true,
       description:
         'Time, up to "250ms", for which a flush waits for the messages of other MQTT devices. It saves CPU time and flash wear, and adds latency. Busy clients never wait. Messages are still acknowledged after their flush. "0ms": never wait. Ignored for topics with flush.messages above 1. A cluster uses `cluster.linger` instead.',

@@ -202,7 +202,7 @@ it('lets flushes linger for many sporadic devices, but not for one busy device a
   const countLingers = async (publishers) => {
     wait.mockClear();
     for (const device of publishers) {
-      clock.advance(1);
+      clock.advance(2);
       device.send({ cmd: 'publish', topic: 'site/power', payload: '1', qos: 1, messageId: 1 });
       await device.expect('puback');
     }
