@@ -1,4 +1,4 @@
-// A rejects topic gets a topic's invalid messages whoever wrote them, so the user who names it needs the rights for that copy.
+// A rejects topic gets the invalid messages of all writers, so the user who names it needs the rights for that copy.
 import type { Hub, Principal } from '../port/index.ts';
 
 export const REJECTS_TOPIC_CONFIG = 'polylog.schema.rejects.topic';

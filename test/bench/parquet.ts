@@ -89,7 +89,7 @@ async function produce(): Promise<void> {
   producer.close();
 }
 
-/** Of the hub and its children, without the mapped files that they share. */
+/** The memory of the hub and its children, without the mapped files that they share. */
 function memoryMiBNow(): number {
   const read = (file: string): string => {
     try {

@@ -15,7 +15,7 @@ const SITES = ['7', '8'];
 const PRESS = (site, type) => `site/${site}/spBv1.0/hall/${type}/line/press`;
 const LOST_SITES = 'last_over_time(mqtt_value{topic=~"site/(7|8)/bridge/state"}[7d]) == 0';
 
-/** What the machines have sent: every message, and the values that hold now. */
+/** Every message that the machines have sent, and the values that hold now. */
 class Model {
   readonly messages = [];
   readonly held = new Map(SITES.map((site) => [site, {}]));

@@ -25,7 +25,7 @@ export interface DirectorySettings {
 
 /** For new files and folders. */
 interface Access {
-  /** Of a folder. A file lacks the bits for searching. */
+  /** The mode of folders. Files get it without the execute bits. */
   readonly mode: number;
   readonly gid?: number;
 }

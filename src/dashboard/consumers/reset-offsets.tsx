@@ -20,7 +20,7 @@ const COLUMNS: Column<OffsetChange>[] = [
 ];
 
 interface ResetProps {
-  /** Of a sink or bridge, or of a group's offsets. */
+  /** The API path of a sink, a bridge or a group's offsets. */
   url: string;
   close(): void;
 }

@@ -114,7 +114,7 @@ export class HubAuthenticator implements Authenticator {
       );
       if (result === undefined) return this.#busy('jwt');
       if (typeof result === 'string') return this.#reject(origin, 'jwt', result);
-      // Whoever can choose a name at the identity provider would otherwise get that user's role and rules.
+      // Otherwise, choosing this name at the identity provider would grant the user's role and rules.
       if (this.#hasPassword(result.user))
         return this.#reject(origin, 'jwt', 'user-has-password', result.user);
       const isNotDeleted = this.#untilDeleted(result.user);

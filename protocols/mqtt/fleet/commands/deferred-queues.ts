@@ -66,7 +66,7 @@ export class StoredDeferredQueues implements DeferredQueues {
     const start = withNewPartitions(hub, name, storedStart);
     if (stored && !clean && isOfUse(hub, principal, stored))
       return write({ ...withPreparedFilters(hub, name, stored, start), applied });
-    // A device that is told of a session might not subscribe.
+    // A device whose CONNACK reports a session might not subscribe.
     const now = await findQueueStart(hub, [name]).catch((error: Error) => {
       throw unavailableError(error.message);
     });

@@ -67,7 +67,7 @@ class Document {
 export class Rows {
   readonly #layout: Layout;
   readonly #zone: LocalZone;
-  /** Of the current record. */
+  /** The parsed parts of the current record. */
   #documents: Partial<Record<RecordPart, Document | null>> = {};
 
   /** The buffer that the values of a batch share. */
