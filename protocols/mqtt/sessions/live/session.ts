@@ -641,8 +641,8 @@ export class Session implements Recipient {
     const omittedCount = this.#selectProperties(message);
     const origin = this.#storedOrigin(packetId);
     const replayEnd = origin && this.replayEnds?.get(topicPartitionKey(origin.source));
-    // A stored position does not tell a last value from a retained message.
-    const isHistory = retain || (replayEnd !== undefined && origin!.sourceOffset < replayEnd.offset);
+    // A last value is resent without its time, because its stored position looks like that of a retained message.
+    const isHistory = replayEnd !== undefined && origin!.sourceOffset < replayEnd.offset;
     const perClient = isHistory
       ? this.#datedProperties(message, qos, delivery)
       : this.perClient.buildProperties(message);

@@ -41,7 +41,10 @@ test.each(['$last/', '$replay/earliest/'])(
   },
 );
 
-test.each(['$last/', '$replay/earliest/'])('%s dates a message that is sent again', async (prefix) => {
+test.each([
+  ['$replay/earliest/', 'with', `${YESTERDAY_MS}`],
+  ['$last/', 'without', undefined],
+])('%s sends a message again %s its time', async (prefix, _, time) => {
   const hub = await withReading();
   const session = { clientId: 'service', clean: false, properties: { sessionExpiryInterval: 600 } };
   const client = await hub.connect(session);
@@ -50,7 +53,7 @@ test.each(['$last/', '$replay/earliest/'])('%s dates a message that is sent agai
   for (const interrupt of [() => {}, () => hub.restart()]) {
     await interrupt();
     const again = await (await hub.connect(session)).expect('publish');
-    expect([again.dup, timeOf(again)]).toEqual([true, `${YESTERDAY_MS}`]);
+    expect([again.dup, timeOf(again)]).toEqual([true, time]);
   }
 });
 
