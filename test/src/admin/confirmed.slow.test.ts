@@ -121,14 +121,14 @@ const LIMITED: [method: string, path: string, prepare: () => Promise<unknown>][]
   ],
   [
     'DELETE',
-    'queues/work?',
+    'queues/chores?',
     async () => {
-      await site.api('topics', { topic: 'work' });
+      await site.api('topics', { topic: 'chores' });
       const worker = await site.mqtt('worker');
-      await worker.subscribeAsync('$queue/work/work/#', { qos: 1 });
+      await worker.subscribeAsync('$queue/chores/chores/#', { qos: 1 });
       await worker.endAsync();
-      await expect.poll(() => site.api('queues/work'), { timeout: 10_000 }).toMatchObject({ members: [] });
-      await append('work', 2);
+      await expect.poll(() => site.api('queues/chores'), { timeout: 10_000 }).toMatchObject({ members: [] });
+      await append('chores', 2);
     },
   ],
 ];
