@@ -8,7 +8,7 @@ import type { ReplicationContext } from './context.ts';
 import { FollowerProgress } from './follower-progress.ts';
 import type { Leader } from './leader.ts';
 import { LeaderStream, type StreamCarrier } from './leader-stream.ts';
-import { MESSAGES_PER_FRAME_MAX, NOTICE_DELAY_MAX_MS, READ_BYTES, STREAMS_PER_LINK_MAX } from './limits.ts';
+import { MESSAGES_PER_FRAME_MAX, NOTICE_CHECK_MS, READ_BYTES, STREAMS_PER_LINK_MAX } from './limits.ts';
 import { type Frame, followerMessagesOf, type LeaderMessage, type Open } from './messages.ts';
 
 export class LeaderLink implements StreamCarrier {
@@ -92,8 +92,8 @@ export class LeaderLink implements StreamCarrier {
 
   deferNotice(stream: LeaderStream): void {
     if (this.#deferred.size === 0)
-      this.clock.setTimer(NOTICE_DELAY_MAX_MS, () => {
-        for (const deferred of this.#deferred) deferred.sendNotice();
+      this.clock.setTimer(NOTICE_CHECK_MS, () => {
+        for (const deferred of this.#deferred) this.schedule(deferred);
         this.#deferred = new Set();
       });
     this.#deferred.add(stream);

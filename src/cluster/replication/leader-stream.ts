@@ -22,7 +22,7 @@ export interface StreamCarrier {
   windowBytes: number;
   /** Calls `stream.pump` in the next turn of the event loop. */
   schedule(stream: LeaderStream): void;
-  /** Calls `stream.sendNotice` after a short time. */
+  /** Calls `stream.pump` after a short time. */
   deferNotice(stream: LeaderStream): void;
   /** Releases `range` once it has been sent. */
   send(message: LeaderMessage, range?: RecordRange): void;
@@ -51,7 +51,8 @@ export class LeaderStream implements FollowerStream {
   #sentHints: OrderHints | undefined;
   #isFollowerPatient = false;
   #sentAtMs = Number.NEGATIVE_INFINITY;
-  #expectsBatches = false;
+  /** Set if the last two batches were close together, and the second had lingered. */
+  #isSteady = false;
   #isReading = false;
   #isClosed = false;
 
@@ -67,11 +68,6 @@ export class LeaderStream implements FollowerStream {
 
   wake(): void {
     this.#link.schedule(this);
-  }
-
-  sendNotice(): void {
-    this.#expectsBatches = false;
-    this.wake();
   }
 
   close(): void {
@@ -129,6 +125,10 @@ export class LeaderStream implements FollowerStream {
     return this.#leader.record.adding.includes(this.#follower.nodeId);
   }
 
+  get #hasJustSent(): boolean {
+    return this.#link.clock.monotonic() - this.#sentAtMs <= NOTICE_BATCH_GAP_MAX_MS;
+  }
+
   #allowedBytes(): number {
     const { windowBytes, catchUpRate, catchUpWindow } = this.#link;
     if (!this.#isCatchingUp) return windowBytes < WINDOW_BYTES ? READ_BYTES : 0;
@@ -142,7 +142,8 @@ export class LeaderStream implements FollowerStream {
     const last = this.#lastSent;
     const isUrgent = last?.logStartOffset !== log.logStartOffset || last.barrier !== barrier;
     if (!isUrgent && last.highWatermark === log.highWatermark) return;
-    if (!isUrgent && this.#isFollowerPatient && this.#expectsBatches) this.#link.deferNotice(this);
+    const expectsBatches = this.#isSteady && this.#hasJustSent;
+    if (!isUrgent && this.#isFollowerPatient && expectsBatches) this.#link.deferNotice(this);
     else this.#send(undefined);
   }
 
@@ -193,8 +194,7 @@ export class LeaderStream implements FollowerStream {
       const order = this.#changedHints();
       if (order !== undefined) this.#lastSent = { ...this.#lastSent, order };
       const nowMs = this.#link.clock.monotonic();
-      this.#expectsBatches =
-        this.#leader.proxy?.hasLingered === true && nowMs - this.#sentAtMs <= NOTICE_BATCH_GAP_MAX_MS;
+      this.#isSteady = this.#leader.proxy?.hasLingered === true && this.#hasJustSent;
       this.#sentAtMs = nowMs;
       this.sentOffset = range.nextOffset;
       this.#unacknowledged.push({ endOffset: range.nextOffset, byteLength });

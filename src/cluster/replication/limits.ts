@@ -39,7 +39,7 @@ export const REPAIR_BACK_OFF = { minMs: 100, maxMs: 30_000 };
 /** Logs that are opened, truncated or deleted at once. */
 export const LOG_CHANGES_MAX = 32;
 
-/** A commit notice that no delivery waits for may ride on the next batches, if the last two were at most this far apart. */
+/** A commit notice that no delivery waits for may ride on the next batches, while batches are at most this far apart. */
 export const NOTICE_BATCH_GAP_MAX_MS = 10;
-/** The longest that such a notice waits. */
-export const NOTICE_DELAY_MAX_MS = 25;
+/** The interval at which such a notice is reconsidered. */
+export const NOTICE_CHECK_MS = 15;

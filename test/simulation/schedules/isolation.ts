@@ -161,8 +161,13 @@ const commitNotices: Schedule = async (world) => {
   };
   await sendReadings(200);
   const frames = [0, 0, 0, 0];
-  network.onFrame = (_bytes, to) => frames[to]!++;
+  let notices = 0;
+  network.onFrame = (bytes, to) => {
+    frames[to]!++;
+    if (to === 3 && bytes.includes('byteLength\0')) notices++;
+  };
   await sendReadings(200);
+  assert.equal(notices, 0, 'notices to node 3 during the readings');
   await world.recovered();
   await world.until('all readings arrive', () => dashboard.received.size === 400);
   world.trace(`MEASURED frames to node 3 per frame to node 2: ${frames[3]! / frames[2]!}`);
