@@ -289,8 +289,10 @@ function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undef
   const queueJoins = new Map<string, Promise<readonly [string, QueueRefusal | undefined]>>();
   for (const request of requests) {
     const { filter, from } = request;
+    const isQueue = client.context.queues.isQueue(filter);
+    if (!isQueue && !isShared(filter) && from === undefined) continue;
     if (!maySubscribe(client, request) || isLastMisplaced(client, request)) continue;
-    if (client.context.queues.isQueue(filter)) {
+    if (isQueue) {
       if (!queueJoins.has(filter))
         queueJoins.set(
           filter,
