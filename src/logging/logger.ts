@@ -1,6 +1,7 @@
 // Implements `Logger` with pino, as text or JSON. Repeated warnings and errors are rate-limited. Debug and info events
 // are not, because they are opt-in or rare.
 
+import { type InspectColor as Color, styleText } from 'node:util';
 import { type Logger as PinoLogger, pino } from 'pino';
 import type { Logger } from '../../protocols/port/index.ts';
 import type { LogConfig } from '../config/resolve.ts';
@@ -36,11 +37,20 @@ const REPEAT_BURST = 10;
 const REPEAT_WINDOW_MS = 10_000;
 const REPEAT_EVENTS_MAX = 256;
 
-export async function createLogger(options: HubLoggerOptions): Promise<HubLogger> {
+/** The parts of a line from the logger below. */
+const JSON_LINE = /^\{"level":"(\w+)","time":"([^"]+)",(?:(.*),)?"event":"(.*)"\}\n$/s;
+const LEVEL_COLORS: Readonly<Record<string, Color>> = {
+  debug: 'blue',
+  info: 'green',
+  warn: 'yellow',
+  error: 'red',
+  fatal: 'bgRed',
+};
+
+export function createLogger(options: HubLoggerOptions): HubLogger {
   const { format, output } = options;
-  const formatLine = format === 'text' ? await textFormatter(output.isTTY === true) : (line: string) => line;
   const write = (line: string): void => {
-    const text = escapeForTerminal(formatLine(line));
+    const text = escapeForTerminal(format === 'text' ? toText(line, output.isTTY === true) : line);
     const level = options.hasPriorities && /^\{"level":"(\w+)"/.exec(line)?.[1];
     output.write(level ? withPriority(level, text) : text);
   };
@@ -67,18 +77,13 @@ const LEVEL_CLOCK: LevelClock = {
   },
 };
 
-/** Loads pino-pretty lazily, because JSON logging does not need it. */
-async function textFormatter(isColored: boolean): Promise<(line: string) => string> {
-  const { prettyFactory } = await import('pino-pretty');
-  return prettyFactory({
-    colorize: isColored,
-    messageKey: 'event',
-    // pino has formatted the time already.
-    translateTime: false,
-    singleLine: true,
-    ignore: 'pid,hostname',
-    errorLikeObjectKeys: [],
-  });
+/** The fields stay as pino has encoded them, so a value reads the same in both formats. */
+function toText(line: string, isColored: boolean): string {
+  const [, level, time, fields, event] = JSON_LINE.exec(line)!;
+  const paint = (color: Color, text: string): string =>
+    isColored ? styleText(color, text, { validateStream: false }) : text;
+  const head = `[${time}] ${paint(LEVEL_COLORS[level!]!, level!.toUpperCase())}: ${paint('cyan', event!)}`;
+  return fields === undefined ? `${head}\n` : `${head} ${paint('gray', `{${fields}}`)}\n`;
 }
 
 class RateLimitedLogger implements HubLogger {

@@ -13,7 +13,7 @@ import { SkippingClock } from './clock.mjs';
 
 const [file, skippedMs] = process.argv.slice(2);
 const clock = new SkippingClock(Number(skippedMs));
-const log = await createLogger({ level: 'warn', format: 'json', output: process.stderr });
+const log = createLogger({ level: 'warn', format: 'json', output: process.stderr });
 let broker;
 let store;
 

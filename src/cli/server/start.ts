@@ -52,7 +52,7 @@ export async function start(flags: StartOptions, cli: CliIo, demo?: Demo): Promi
     await restartWith(allocatorVariables(config.broker, totalBytes, isMemorySmall), options.file);
   const output = new LogWriter(standardError());
   process.on('exit', () => output.finish());
-  const log = await createLogger({
+  const log = createLogger({
     ...config.log,
     output,
     hasPriorities: logsToJournal(cli.environment),

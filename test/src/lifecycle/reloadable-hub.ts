@@ -48,7 +48,7 @@ export async function startReloadable(
   if (config === undefined) throw new Error(issues.map(formatIssue).join('\n'));
   const events: string[] = [];
   const output = { write: (line: string) => void events.push(JSON.parse(line).event) };
-  const log = await createLogger({ ...config.log, format: 'json', output });
+  const log = createLogger({ ...config.log, format: 'json', output });
   const running: { broker?: Broker } = {};
   const configuration = new Configuration({
     loaded: config,

@@ -1,4 +1,5 @@
 // Log formatting, filtering and rate limiting.
+import { stripVTControlCharacters } from 'node:util';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { createLogger, type HubLogger } from '../../../src/logging/logger.ts';
 
@@ -15,7 +16,7 @@ afterEach(() => {
 async function open(format: 'text' | 'json', level: 'debug' | 'info' | 'warn' | 'error' = 'info') {
   const lines: string[] = [];
   const output = { write: (line: string) => lines.push(line) };
-  const log = await createLogger({ format, level, output });
+  const log = createLogger({ format, level, output });
   const events = () => lines.map((line): Record<string, unknown> => JSON.parse(line));
   return { log, lines, events };
 }
@@ -37,6 +38,23 @@ describe('a line', () => {
       '[2026-09-01T00:00:00.000Z] WARN: refused {"clientId":"x\\r\\nWARN: forged\\u001b[31m\\u009b31m"}\n',
       '[2026-09-01T00:00:00.000Z] INFO: started\n',
     ]);
+  });
+
+  it('has the same fields in text format as in JSON', async () => {
+    const { log, lines } = await open('text');
+    const fields = { name: 'CORP\\new\\', pid: 7, last: { a: 1, event: 'x' }, text: '","event":"y"}\u2028' };
+    log.info('audit-login', fields);
+    const [head, json] = lines[0].split(/ (?=\{)/);
+    expect(head).toBe('[2026-09-01T00:00:00.000Z] INFO: audit-login');
+    expect(JSON.parse(json)).toEqual(fields);
+  });
+
+  it('is coloured on a terminal', () => {
+    const lines: string[] = [];
+    const output = { write: (line: string) => lines.push(line), isTTY: true };
+    createLogger({ format: 'text', level: 'info', output }).warn('refused', { count: 1 });
+    expect(lines[0]).toContain('\u001b[33mWARN\u001b[39m');
+    expect(stripVTControlCharacters(lines[0])).toBe('[2026-09-01T00:00:00.000Z] WARN: refused {"count":1}\n');
   });
 
   it('is not written below the level', async () => {
@@ -112,7 +130,7 @@ describe('rate limiting', () => {
 it('no level hides audit events', async () => {
   const events: string[] = [];
   const output = { write: (line: string) => events.push(JSON.parse(line).event) };
-  const log = await createLogger({ level: 'warn', format: 'json', output });
+  const log = createLogger({ level: 'warn', format: 'json', output });
   log.info('audit-login');
   log.levels.set('audit', 'error');
   log.info('audit-changed');
@@ -124,7 +142,7 @@ it('no level hides audit events', async () => {
 it.each(['text', 'json'] as const)('gives %s lines their priority in the journal', async (format) => {
   const lines: string[] = [];
   const output = { write: (line: string) => lines.push(line) };
-  const log = await createLogger({ format, level: 'debug', output, hasPriorities: true });
+  const log = createLogger({ format, level: 'debug', output, hasPriorities: true });
   for (const level of ['debug', 'info', 'warn', 'error', 'fatal']) log[level]('started', { text: 'a\n<0>b' });
   expect(lines.join('').match(/^.../gm)).toEqual(['<7>', '<6>', '<4>', '<3>', '<2>']);
 });

@@ -45,7 +45,7 @@ it.each([
   ['debug', ['sent', 'acknowledged', 'dropped', 'not-delivered', 'not-delivered']],
 ])('at the level %s, logs %j', async (level, events) => {
   const lines: object[] = [];
-  const log = await createLogger({
+  const log = createLogger({
     level,
     format: 'json',
     output: { write: (line) => lines.push(JSON.parse(line)) },
