@@ -137,4 +137,31 @@ describe.each([0, 2])('with %i I/O threads', (ioThreads) => {
     },
     120_000,
   );
+
+  const text = randomBytes(525_000).toString('base64');
+  const json = (body: object) => ({ type: 'application/json', body: JSON.stringify(body) });
+  const lines = `${JSON.stringify({ value: text.slice(0, 10_000) })}\n`.repeat(70);
+
+  test.each([
+    { name: 'MQTT text', path: 'mqtt/publish', ...json({ topic: 'http/text', payload: text }) },
+    {
+      name: 'MQTT base64',
+      path: 'mqtt/publish',
+      ...json({ topic: 'http/bytes', payload: text, payloadEncoding: 'base64' }),
+    },
+    { name: 'a JSON record', path: 'topics/http/records', ...json({ value: { text } }) },
+    { name: 'NDJSON records', path: 'topics/http/records', type: 'application/x-ndjson', body: lines },
+  ])(
+    'http, $name in bodies of 700 kB',
+    async ({ path, type, body }) => {
+      const post = async () => {
+        const request = { method: 'POST', headers: { 'content-type': type }, body };
+        const response = await fetch(`${hub.adminUrl}/api/v1/${path}`, request);
+        expect(response.status, await response.text()).toBe(200);
+      };
+
+      await expectFewFullCollections(async () => void (await Promise.all([post(), post(), post()])));
+    },
+    120_000,
+  );
 });

@@ -80,7 +80,6 @@ export function commandRoutes(server: HttpServer, parts: Parts, auth: HttpAuthen
           });
         server.counters.commands[isDuplicate ? 'duplicate' : 'stored']++;
         // A waiting caller holds no payload.
-        request.body.payload = '';
         memory.hold('body', 0);
         return { ...(await work.status(sent, request.body)), duplicate: isDuplicate };
       }),

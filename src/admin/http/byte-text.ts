@@ -3,8 +3,6 @@ import { isUtf8 } from 'node:buffer';
 import * as z from 'zod';
 import { AdminError } from './errors.ts';
 
-const LONE_SURROGATE = /\p{Surrogate}/u;
-
 export const textEncoding = z.enum(['utf8', 'base64']);
 export type TextEncoding = z.output<typeof textEncoding>;
 
@@ -21,10 +19,23 @@ export function bytesToText(bytes: Buffer, preferredEncoding: TextEncoding = 'ut
 
 /** @throws AdminError if `text` is not valid in `encoding` */
 export function textToBytes(text: string, encoding: TextEncoding, field: string): Buffer {
-  const bytes = Buffer.from(text, encoding);
-  const isLossless = encoding === 'utf8' ? !LONE_SURROGATE.test(text) : bytes.toString(encoding) === text;
-  if (isLossless) return bytes;
+  const bytes = encoding === 'base64' ? decodeBase64(text) : encodeUtf8(text);
+  if (bytes !== undefined) return bytes;
   throw new AdminError('invalid_request', `${field}: is not valid ${encoding}`, { field });
+}
+
+function encodeUtf8(text: string): Buffer | undefined {
+  return text.isWellFormed() ? Buffer.from(text) : undefined;
+}
+
+/** Accepts only canonical text. Strict decoding still skips whitespace, which the length reveals. */
+function decodeBase64(text: string): Buffer | undefined {
+  try {
+    const bytes = Buffer.from(Uint8Array.fromBase64(text, { lastChunkHandling: 'strict' }).buffer);
+    return text.length === 4 * Math.ceil(bytes.length / 3) ? bytes : undefined;
+  } catch {
+    return undefined;
+  }
 }
 
 /** Returns the end of a slice cut to at most `bytesMax`, without splitting a UTF-8 sequence. */

@@ -4,9 +4,10 @@ import type { FastifyRequest } from 'fastify';
 import * as z from 'zod';
 import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
 import type { AccessRule, Hub, MessageNotPublished, Principal } from '../../../protocols/port/index.ts';
+import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
 import { namesPrincipal } from '../../security/rules/subject-key.ts';
 import { auditDenial } from '../http/access.ts';
-import { textEncoding, textToBytes } from '../http/byte-text.ts';
+import { type TextEncoding, textEncoding, textToBytes } from '../http/byte-text.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { count, createTopicQuery, errorResponses } from '../http/schemas.ts';
@@ -113,6 +114,16 @@ async function requireKafkaTopic(
   if (access.allowsMqtt(principal, 'write', mqttTopic, name)) requireTopic(topics, name);
 }
 
+/**
+ * Decodes the payload and removes its text from the body. A large string that survives one scavenge moves to the old
+ * generation, which only a full collection frees.
+ */
+export function takePayload(body: { payload: string; payloadEncoding?: TextEncoding | undefined }): Buffer {
+  const payload = textToBytes(body.payload, body.payloadEncoding ?? 'utf8', 'payload');
+  body.payload = '';
+  return payload;
+}
+
 export function publishError(refusal: MessageNotPublished): AdminError {
   if (refusal.refused === 'schema') return mismatchError('payload', refusal);
   return new AdminError(REJECTION_CODES[refusal.refused], refusal.message);
@@ -136,36 +147,31 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
     },
     handler: async (request) => {
       const { publisher } = requireMessaging(target);
-      const {
-        topic,
-        payload,
-        payloadEncoding = 'utf8',
-        payloadFormat,
-        correlationData,
-        ...options
-      } = request.body;
+      const { body } = request;
+      const { topic, payloadFormat, correlationData } = body;
       if (request.query.createTopic === false) await requireKafkaTopic(target, request.principal, topic);
       const { quotas } = target.hub;
       // A chunked request has no Content-Length, so the parsed body is measured.
-      if (quotas.active)
-        chargeWrite(quotas, request.principal, Buffer.byteLength(JSON.stringify(request.body)), 1);
+      if (quotas.active) chargeWrite(quotas, request.principal, Buffer.byteLength(JSON.stringify(body)), 1);
+      const payload = takePayload(body);
       const result = await publisher.publish(request.principal, {
         topic,
-        payload: textToBytes(payload, payloadEncoding, 'payload'),
-        qos: options.qos ?? 0,
-        retain: options.retain ?? false,
-        userProperties: (options.userProperties ?? []).map(({ name, value }) => [name, value] as const),
-        contentType: options.contentType,
-        responseTopic: options.responseTopic,
+        payload,
+        qos: body.qos ?? 0,
+        retain: body.retain ?? false,
+        userProperties: (body.userProperties ?? []).map(({ name, value }) => [name, value] as const),
+        contentType: body.contentType,
+        responseTopic: body.responseTopic,
         correlationData:
           correlationData === undefined
             ? undefined
             : textToBytes(correlationData, 'base64', 'correlationData'),
-        expirySeconds: options.expirySeconds,
+        expirySeconds: body.expirySeconds,
         isText: payloadFormat === undefined ? undefined : payloadFormat === 'utf8',
       });
       if (result.refused !== undefined) throw publishError(result);
       quotas.noteWrite(request.principal, '', topic.length + payload.length);
+      if (isWorthFreeing(payload)) freeBuffer(payload);
       const { topic: kafkaTopic, partition, offset } = result;
       return { topic: kafkaTopic, partition, offset };
     },

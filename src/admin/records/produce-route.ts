@@ -3,6 +3,7 @@
 import * as z from 'zod';
 import { ownerOf, resourceOwner } from '../../../protocols/access/owners.ts';
 import type { Principal, TopicView } from '../../../protocols/port/index.ts';
+import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError, ERROR_STATUS } from '../http/errors.ts';
@@ -92,14 +93,17 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget): void {
           if (reserved instanceof Promise || body.length > LARGE_BODY_BYTES)
             await nextSlice('produce', owner);
           const records = await parseRecordBody(body, isNdjson, owner);
-          if (body.length > LARGE_BODY_BYTES) await nextSlice('produce', owner);
+          const bodyBytes = body.length;
+          if (isWorthFreeing(body)) freeBuffer(body);
+          if (bodyBytes > LARGE_BODY_BYTES) await nextSlice('produce', owner);
           const accepted = acceptRecords(hub, topic, records, principal);
-          chargeWrite(hub.quotas, principal, body.length, records.length);
+          chargeWrite(hub.quotas, principal, bodyBytes, records.length);
           const outcomes = await appendRecords(hub, accepted);
+          for (const { value } of records) if (value !== null && isWorthFreeing(value)) freeBuffer(value);
           const appendedCount = outcomes.filter((outcome) => 'offset' in outcome).length;
           server.counters.recordsAppended += appendedCount;
-          if (appendedCount > 0) hub.quotas.noteWrite(principal, '', body.length);
-          server.counters.bytesAppended += body.length;
+          if (appendedCount > 0) hub.quotas.noteWrite(principal, '', bodyBytes);
+          server.counters.bytesAppended += bodyBytes;
           // The response schema would take 3 µs per record.
           return sendStream(reply, JSON_TYPE, Buffer.from(JSON.stringify(toResponse(outcomes))));
         } finally {

@@ -29,3 +29,11 @@ test.each(['\\ud83c', 'a\\udfd4', '\\udfd4\\ud83c'])(
     );
   },
 );
+
+test.each(['QQ', 'QR==', 'QUJ-', 'QQ==QQ==', 'QU JD', '    QUJD', 'QUJD\\n'])(
+  'refuses the non-canonical base64 "%s"',
+  async (text) => {
+    const body = Buffer.from(`{"value":"${text}","valueEncoding":"base64"}`);
+    await expect(parseRecordBody(body, false)).rejects.toThrow('is not valid base64');
+  },
+);
