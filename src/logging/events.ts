@@ -215,7 +215,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       'Parsing, comparing or decoding exceeded the time or memory limit of the schema worker.',
     'schema-request-failed': 'The schema registry could not store a change or reach its leader.',
     'sink-cursor-beyond-end':
-      "A sink's cursor was beyond the end of its partition, as after a restore, and was moved back.",
+      "A sink's cursor was beyond the end of its partition, as after a power loss, and was moved back.",
     'sink-failed': 'A sink could not start, read, write or store its cursors. It retries with backoff.',
     'sink-paused': 'A sink is paused. It sends nothing until `polylog sinks resume`.',
     'sink-record-rejected':

@@ -4,15 +4,17 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, run } from '../helpers/child.ts';
 import { OWN_PROGRAM } from '../helpers/hub-process.ts';
+import { Hubs, RESTORE_SCENARIOS } from '../helpers/sink-restores.ts';
 import { until } from '../helpers/wait.ts';
 import { withDedicatedHub } from './dedicated-hub.ts';
 import { postgresCase } from './postgres-case.ts';
+import type { PostgresServer } from './postgres-server.ts';
 import { kafkaPythonInterpreter } from './python.ts';
 
 const SCRIPT = join(import.meta.dirname, 'clients', 'python-restore.py');
 const polylog = (...args: string[]) => run(process.execPath, [OWN_PROGRAM, ...args]);
 
-export const restoreCase = postgresCase(
+const runningClients = postgresCase(
   'and running librdkafka clients get every new record after a restore',
   (server, keys) => {
     const sink = Object.entries({ ...keys, name: 'rows', topics: ['orders'], retry_delay_max: '200ms' });
@@ -48,3 +50,41 @@ export const restoreCase = postgresCase(
   },
   ['python-kafka'],
 );
+
+function withHubs(name: string, scenario: (hubs: Hubs, server: PostgresServer) => Promise<void>) {
+  return postgresCase(`and restores: ${name}`, async (server, keys) => {
+    await server.query('CREATE TABLE readings (n bigint)');
+    await using hubs = new Hubs({
+      keys,
+      values: async () => (await server.query('SELECT n FROM readings')).map(Number),
+    });
+    await hubs.start('original');
+    await scenario(hubs, server);
+  });
+}
+
+const oldCursors = withHubs(
+  'keeps the cursors of a hub that release 0.11.0 restored',
+  async (hubs, server) => {
+    await hubs.write(1);
+    await hubs.backUp('backup');
+    await hubs.restore('backup', 'copy');
+    await hubs.write(2);
+    await hubs.backUp('of-copy');
+    await hubs.write(3);
+    const deleteDetails = () => server.query(`DELETE FROM polylog_sink_cursors WHERE topic <> 'plant'`);
+    await deleteDetails();
+    await hubs.start('copy');
+    await hubs.write(4);
+    await deleteDetails();
+    await hubs.restore('of-copy', 'copy-of-copy');
+    await hubs.write(5);
+    await hubs.expectValues([1, 2, 3, 4, 5]);
+  },
+);
+
+export const restoreCases = [
+  runningClients,
+  oldCursors,
+  ...Object.entries(RESTORE_SCENARIOS).map(([name, run]) => withHubs(name, run)),
+];

@@ -50,7 +50,7 @@ import { prometheusComparison } from './prometheus-comparison.ts';
 import { pythonClients } from './python-clients.ts';
 import { readmeTryIt } from './readme.ts';
 import { restarts } from './restarts.ts';
-import { restoreCase } from './restore.ts';
+import { restoreCases } from './restore.ts';
 import { reusedSequenceCase } from './reused-sequence.ts';
 import { serializerCases } from './serializers.ts';
 import { shareGroupCases } from './share-groups.ts';
@@ -98,7 +98,7 @@ const cases: readonly InteropCase[] = [
   ...transactionCases,
   reusedSequenceCase,
   lostTailCase,
-  restoreCase,
+  ...restoreCases,
   erasureCase,
   kafkaImport,
   oldKafkaImport,

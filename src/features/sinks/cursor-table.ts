@@ -23,7 +23,7 @@ export interface Cursor {
   readonly start?: number;
   /** Set until the offset has replaced a cursor that the target may store. */
   readonly isReset?: true;
-  /** Identifies the last restore of the hub after which the target's cursor was checked. */
+  /** Identifies the last restore of the hub after which the sink has opened its target. */
   readonly restore?: number;
   /** Set while the log has grown since a start, and the target has not been reached: its cursor cannot validly be higher. */
   readonly targetMax?: number;

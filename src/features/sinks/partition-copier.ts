@@ -25,6 +25,7 @@ import type { Destination } from './destination.ts';
 import { errorText } from './error-text.ts';
 import { FileSchedule } from './file-schedule.ts';
 import type { PendingRecords } from './pending-records.ts';
+import { CursorBehind, RESENT_RECORDS_MAX } from './position.ts';
 import { type SinkReader, unreadable } from './record-reader.ts';
 import type { SinkStatus } from './sink-status.ts';
 import { type GivenUpRuns, Undelivered } from './undelivered.ts';
@@ -68,11 +69,11 @@ type Tally = Record<'written' | 'looped' | 'filtered', number>;
 const TURN_MS = 1000;
 /** Minimum interval between writes to the target that only move its cursor past filtered records. */
 const CURSOR_ONLY_WRITE_MS = 1000;
-/** A file's commit lists the records that it sends again. */
-const RESENT_RECORDS_MAX = 1000;
 const EMPTY_READ_DELAY_MS = 50;
 /** The time that a target has to create a missing destination before the sink reports it. */
 const CREATION_MS = 2000;
+const MAY_REPEAT =
+  'This record may have been redriven before the hub was restored. Check the target, publish the record again if it is missing, and dismiss it.';
 
 export class PartitionCopier {
   readonly partition: Partition;
@@ -96,6 +97,8 @@ export class PartitionCopier {
   #isReset: boolean;
   /** See {@link Cursor.restore}. 0 before the first restore. */
   #restore: number;
+  /** See {@link TargetCursor.uncertainEnd}. */
+  #uncertainEnd = 0;
   #writer: PartitionWriter | undefined;
   /** The target's cursor, if the writer has one. It lags behind `#offset` after filtered records. */
   #targetOffset: number | undefined;
@@ -129,8 +132,10 @@ export class PartitionCopier {
     this.#restore = cursor.restore ?? 0;
     if (context.hub.cluster.multiNode === undefined && partition.openError === undefined)
       this.#targetOffsetMax = partition.highWatermark;
-    this.#targetOffsetMax = Math.min(this.#targetOffsetMax, cursor.targetMax ?? this.#targetOffsetMax);
-    this.#storesTargetMax = cursor.targetMax !== undefined;
+    // The hub of a backup may have reached the target afterwards, and written past its bound.
+    const targetMax = this.#isRestored ? undefined : cursor.targetMax;
+    this.#targetOffsetMax = Math.min(this.#targetOffsetMax, targetMax ?? this.#targetOffsetMax);
+    this.#storesTargetMax = targetMax !== undefined;
     const { hub, options, writer } = context;
     // A cursor stored without its start has sent everything that the log holds, unless it started at the end.
     const assumedStart = options.from === 'latest' ? cursor.offset : partition.logStartOffset;
@@ -486,29 +491,22 @@ export class PartitionCopier {
 
   async #open(): Promise<PartitionWriter> {
     const context = this.#context;
-    const { topic, topicId, partition } = this.partition;
     const location = context.writer.files?.location;
-    const isKnown = location !== undefined && location === this.#location;
-    const writer = await context.call((signal) =>
-      context.writer.open({ topic, topicId, partition }, signal, isKnown),
-    );
+    const writer = await this.#openTarget();
     // A deposed owner that has just fenced its successor must not move the cursor from outdated state.
     if (writer.cursor !== undefined) await context.confirmOwner();
     const storedOffset = writer.cursor?.offset;
-    const restoredEnd = this.#restoredEnd;
-    if (writer.files !== undefined) this.#confirmFiles(storedOffset, writer.files.resent);
+    this.#confirmFiles(storedOffset, writer.cursor?.resent ?? []);
+    this.#uncertainEnd = writer.cursor?.uncertainEnd ?? 0;
     if (this.#isReset) {
       // A commit may have followed the check that the reset repeats no row.
-      const writtenEnd = Math.min(writer.files?.writtenEnd ?? 0, restoredEnd);
+      const writtenEnd = writer.files?.writtenEnd ?? 0;
       const isRepeating = writtenEnd > this.#offset && !(await this.#isBeyondEnd(writtenEnd));
       await this.#jumpTo(writer, isRepeating ? writtenEnd : this.#offset);
     } else if (storedOffset === undefined) {
       // The target has no row of this partition, even if an earlier server at its address had some.
       if (writer.cursor !== undefined) this.#moveTo(writer, this.#startOffset);
       this.#isStored = false;
-    } else if (storedOffset > restoredEnd) {
-      this.#warnOfLostTail(storedOffset);
-      await this.#jumpTo(writer, restoredEnd);
     } else if (storedOffset > this.#targetOffsetMax || (await this.#isBeyondEnd(storedOffset))) {
       // The log has lost its tail. The hub's own cursor is as old as its log, so it skips no new record.
       this.#warnOfLostTail(storedOffset);
@@ -516,25 +514,35 @@ export class PartitionCopier {
     } else this.#moveTo(writer, storedOffset);
     if (this.undelivered.dropFrom(this.#offset) || location !== this.#location) context.onMoved(this);
     this.#location = location;
-    if (
-      this.#isReset ||
-      this.#storesTargetMax ||
-      (writer.cursor !== undefined && Number.isFinite(restoredEnd))
-    )
+    if (this.#isReset || this.#storesTargetMax || (writer.cursor !== undefined && this.#isRestored))
       await this.#storeCorrection();
     this.#targetOffsetMax = Number.POSITIVE_INFINITY;
     this.#writer = writer;
     return writer;
   }
 
-  /** After a restore of the hub, the offset above which the target's cursor counts lost records. Infinite once it is checked. */
-  get #restoredEnd(): number {
-    const { restore } = this.#context.hub.settings;
-    if (restore === undefined || restore.skipped === this.#restore) return Number.POSITIVE_INFINITY;
-    // The target was not reached between two restores, and the ends of the earlier one are no longer known.
-    if (restore.previousSkipped !== this.#restore) return this.#offset;
-    const { topicId, partition } = this.partition;
-    return Math.max(this.#offset, restore.endOffsets.get(topicId)?.[partition] ?? 0);
+  async #openTarget(): Promise<PartitionWriter> {
+    const { call, onMoved, storeCursors, writer } = this.#context;
+    const { topic, topicId, partition } = this.partition;
+    try {
+      return await call((signal) => writer.open({ topic, topicId, partition }, signal, this.cursor));
+    } catch (error) {
+      if (!(error instanceof CursorBehind)) throw error;
+      // Stored first, because a reset that is repeated after the takeover would move the target's cursor back.
+      const offset = this.#offset;
+      this.#offset = error.offset;
+      onMoved(this);
+      await storeCursors().catch((failure: unknown) => {
+        this.#offset = offset;
+        throw failure;
+      });
+      return this.#openTarget();
+    }
+  }
+
+  /** Whether the hub has been restored since the target was last opened. */
+  get #isRestored(): boolean {
+    return this.#restore !== (this.#context.hub.settings.restore?.skipped ?? 0);
   }
 
   /** Nothing is sent until the hub has stored that a reset, a restore or a bound is applied, or a crash would apply it twice. */
@@ -627,8 +635,12 @@ export class PartitionCopier {
         const filtered = pending?.consume(offset + 1) ?? 0;
         status.counters.filtered += filtered;
         undelivered.finish(offset, filtered > 0 ? 'delivered' : 'lost');
+      } else if (offset < this.#uncertainEnd) {
+        undelivered.add(offset, MAY_REPEAT);
+        status.showRejection(partition, offset, MAY_REPEAT);
       } else {
-        const error = await this.#sender.resend(writer, { records: [record], nextOffset: this.#offset });
+        const batch = { records: [record], nextOffset: this.#offset, isResent: true } as const;
+        const error = await this.#sender.resend(writer, batch);
         if (error === undefined) {
           if (uncommitted === undefined) this.#redeliver(offset);
           else uncommitted.push(offset);

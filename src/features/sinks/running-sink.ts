@@ -199,9 +199,10 @@ export class RunningSink {
     const { target } = this.options;
     if (files === undefined) return undefined;
     for (const { partition, offset } of positions) {
-      if (offset >= (this.#copiers.get(partition)?.copier.cursor.offset ?? 0)) continue;
-      const end = await this.#call((signal) => files.writtenEnd(partition, signal)).catch((error: unknown) =>
-        errorText(error, target),
+      const cursor = this.#copiers.get(partition)?.copier.cursor;
+      if (cursor === undefined || offset >= cursor.offset) continue;
+      const end = await this.#call((signal) => files.writtenEnd(partition, cursor, signal)).catch(
+        (error: unknown) => errorText(error, target),
       );
       if (typeof end === 'string') return `The sink cannot check whether this would repeat rows: ${end}`;
       if (offset < end)

@@ -283,10 +283,11 @@ export class Sinks implements SinkAdmin {
   }
 
   #resetCursor(name: string, partition: Partition, offset: number): Cursor {
-    const { start, lost = 0, deadLetters } = this.#table!.cursorOf(name, partition) ?? {};
+    const { start, restore, lost = 0, deadLetters } = this.#table!.cursorOf(name, partition) ?? {};
     return {
       offset,
       ...(start !== undefined && { start: Math.min(start, offset) }),
+      ...(restore !== undefined && { restore }),
       ...(lost > 0 && { lost }),
       ...(deadLetters !== undefined && { deadLetters }),
       isReset: true,

@@ -8,6 +8,7 @@ import type {
   SinkOptions,
   SinkTestRecord,
 } from '../../../protocols/port/index.ts';
+import type { Cursor } from './cursor-table.ts';
 
 /** The longest pause that a target can ask for. */
 export const PAUSE_MAX_MS = 3_600_000;
@@ -79,6 +80,8 @@ export interface SinkBatch {
   readonly records: readonly SinkRecord[];
   /** The cursor after this batch. It can lie beyond the last record, past records that the sink does not send. */
   readonly nextOffset: number;
+  /** Set if the records had been given up. */
+  readonly isResent?: true;
 }
 
 export interface WriteOutcome {
@@ -115,9 +118,9 @@ export interface SinkWriter {
   /**
    * Called before a partition's first write, and again after every failure other than a rejection, because a failed
    * write may have committed. A writer that stores cursors fences all earlier writers of the partition here.
-   * @param isKnown whether the partition's cursor has been stored at {@link FileTarget.location}
+   * @param cursor the hub's copy, which `claimPosition` needs
    */
-  open(partition: SourcePartition, signal: AbortSignal, isKnown?: boolean): Promise<PartitionWriter>;
+  open(partition: SourcePartition, signal: AbortSignal, cursor?: Cursor): Promise<PartitionWriter>;
   /**
    * Checks the address, the credentials and the destination without writing or creating anything.
    * @returns a sentence that says what was verified
@@ -148,15 +151,13 @@ export interface FileTarget {
   /** Identifies the directory or prefix. */
   readonly location: string;
   /** No row of the partition has this offset or a higher one. Fences nothing. */
-  writtenEnd(partition: SourcePartition, signal: AbortSignal): Promise<number>;
+  writtenEnd(partition: SourcePartition, cursor: Cursor, signal: AbortSignal): Promise<number>;
 }
 
 /** A partition's next files. The engine commits or discards them before it writes another partition. */
 export interface OpenFiles {
   /** As {@link FileTarget.writtenEnd}, when the partition was opened. */
   readonly writtenEnd: number;
-  /** The latest `resent` that was not empty, when the partition was opened. */
-  readonly resent: readonly number[];
   isFull(): boolean;
   /**
    * Stores the files and the cursor together.
@@ -176,6 +177,10 @@ export interface TargetCursors {
 export interface TargetCursor {
   /** The next offset to write, as stored when the partition was opened. Undefined if none was stored. */
   readonly offset: number | undefined;
+  /** Given-up records that the target has since stored, which the hub may not know after a failure or a restore. */
+  readonly resent?: readonly number[];
+  /** `resent` may be incomplete below this offset. */
+  readonly uncertainEnd?: number | undefined;
   /** Moves the cursor without writing records: past filtered or rejected records, or in either direction for a reset. */
   store(offset: number, signal: AbortSignal): Promise<void>;
 }

@@ -2,6 +2,7 @@
 import pg from 'pg';
 import type { SinkRecord, SourcePartition } from '../writer.ts';
 import { hasHistory } from './postgres-history.ts';
+import { DETAILS_SUFFIX } from './postgres-positions.ts';
 import type { RowSource } from './postgres-rows.ts';
 import type { Parameter, Statement } from './postgres-transaction.ts';
 
@@ -23,8 +24,10 @@ export interface Tables {
 export interface CursorMove {
   readonly sink: string;
   readonly token: string;
-  readonly offset: number | undefined;
-  readonly nextOffset: number;
+  readonly offset: number | null;
+  readonly nextOffset: number | null;
+  /** The rest of the position, if it changes. */
+  readonly details: string | undefined;
 }
 
 const IS_OWN_CURSOR =
@@ -35,15 +38,20 @@ export function commitStatements(
   tables: Tables,
   source: SourcePartition,
   records: readonly SinkRecord[],
-  { sink, token, offset, nextOffset }: CursorMove,
+  { sink, token, offset, nextOffset, details }: CursorMove,
 ): Statement[] {
   const cursor = [sink, source.topicId, String(source.partition), token, offset?.toString() ?? null];
-  const values = [...cursor, String(nextOffset)];
+  const values = [...cursor, nextOffset?.toString() ?? null];
   const move = `UPDATE ${tables.cursors} SET next_offset = $6 WHERE ${IS_OWN_CURSOR} RETURNING 1`;
-  if (records.length === 0) return [{ text: move, values }];
   const isOwner = `EXISTS (SELECT FROM ${tables.cursors} WHERE ${IS_OWN_CURSOR} FOR UPDATE)`;
+  const text = `INSERT INTO ${tables.cursors} (sink, topic_id, partition, writer, topic)
+    SELECT $1::text, $2::text || '${DETAILS_SUFFIX}', $3::integer, $4::uuid, $6 WHERE ${isOwner}
+    ON CONFLICT (sink, topic_id, partition) DO UPDATE SET topic = excluded.topic`;
+  const setDetails = details === undefined ? [] : [{ text, values: [...cursor, details], awaitsNext: true }];
+  if (records.length === 0) return [...setDetails, { text: move, values }];
   const insert = insertStatement(tables, source, records, values, 'EXISTS (SELECT FROM moved)');
   return [
+    ...setDetails,
     ...deleteStatements(tables, source, records, cursor, isOwner),
     { ...insert, text: `WITH moved AS (${move}), inserted AS (${insert.text}) SELECT 1 FROM moved` },
   ];

@@ -5,6 +5,8 @@
 // the row lock of any write in progress.
 import { randomUUID } from 'node:crypto';
 import type { PostgresTarget, SinkTestRecord } from '../../../../protocols/port/index.ts';
+import type { Cursor } from '../cursor-table.ts';
+import { claimPosition, movePosition, type Position } from '../position.ts';
 import {
   type PartitionWriter,
   partitionId,
@@ -21,6 +23,7 @@ import {
 import { ConnectionPool } from './connection-pool.ts';
 import { PostgresConnection } from './postgres-connection.ts';
 import { isRefusal, toOutage, toRejection } from './postgres-errors.ts';
+import { detailsOf, selectPosition, toPosition } from './postgres-positions.ts';
 import {
   checkStatements,
   commitStatements,
@@ -62,22 +65,25 @@ export class PostgresWriter implements SinkWriter {
     this.#pool = new ConnectionPool(() => new PostgresConnection(context.sink, target, onChange));
   }
 
-  async open(source: SourcePartition, signal: AbortSignal): Promise<PartitionWriter> {
+  async open(
+    source: SourcePartition,
+    signal: AbortSignal,
+    cursor: Cursor = { offset: 0 },
+  ): Promise<PartitionWriter> {
     const [sink, token] = [this.#context.sink.name, randomUUID()];
-    const [rows] = await this.#use(signal, async (connection) =>
-      connection.transact([
-        {
-          text: `INSERT INTO ${(await this.#tables(connection)).cursors} (sink, topic_id, partition, writer, topic)
-            VALUES ($1, $2, $3, $4, $5)
-            ON CONFLICT (sink, topic_id, partition) DO UPDATE SET writer = excluded.writer RETURNING next_offset`,
-          values: [sink, source.topicId, String(source.partition), token, source.topic],
-        },
-      ]),
-    );
-    const stored = rows![0]![0];
-    let offset = stored === null ? undefined : Number(stored);
-    const commit = async (records: readonly SinkRecord[], nextOffset: number, signal: AbortSignal) => {
-      const move = { sink, token, offset, nextOffset };
+    const claim = (stored: Position) => claimPosition(stored, this.#context, source, cursor);
+    // A hub that is refused must not fence the one that writes.
+    claim((await this.#readPosition(source, undefined, signal)).position);
+    let { position, details } = await this.#readPosition(source, token, signal);
+    const commit = async (records: readonly SinkRecord[], next: Position, signal: AbortSignal) => {
+      const nextDetails = detailsOf(next);
+      const move = {
+        sink,
+        token,
+        offset: position.offset,
+        nextOffset: next.offset,
+        details: nextDetails === details ? undefined : nextDetails,
+      };
       const { results, outcome } = await this.#store(records, signal, (connection, tables) =>
         connection.transact(commitStatements(tables, source, records, move)),
       );
@@ -85,12 +91,22 @@ export class PostgresWriter implements SinkWriter {
         throw new WriterFenced(
           `The cursor of ${source.topic}:${source.partition} was changed by another writer.`,
         );
-      offset = nextOffset;
+      [position, details] = [next, nextDetails];
       return outcome;
     };
+    const own = claim(position);
+    if (detailsOf(own) !== details) await commit([], own, signal);
     return {
-      cursor: { offset, store: async (nextOffset, signal) => void (await commit([], nextOffset, signal)) },
-      write: ({ records, nextOffset }, signal) => commit(records.map(this.#toChange), nextOffset, signal),
+      cursor: {
+        offset: own.offset ?? undefined,
+        resent: own.resent,
+        uncertainEnd: own.uncertainEnd,
+        store: async (offset, signal) => void (await commit([], movePosition(position, offset, []), signal)),
+      },
+      write: ({ records, nextOffset, isResent }, signal) => {
+        const resent = isResent ? records.map(({ offset }) => offset) : [];
+        return commit(records.map(this.#toChange), movePosition(position, nextOffset, resent), signal);
+      },
       rehearse: async (batch, signal) => {
         const records = batch.records.map(this.#toChange);
         const { outcome } = await this.#store(records, signal, (connection, tables) =>
@@ -194,6 +210,22 @@ export class PostgresWriter implements SinkWriter {
     });
     if (result instanceof RecordRejected) throw result;
     return result;
+  }
+
+  /** @param token if given, it first fences all earlier writers */
+  #readPosition(source: SourcePartition, token: string | undefined, signal: AbortSignal) {
+    const sink = this.#context.sink.name;
+    return this.#use(signal, async (connection) => {
+      const { cursors } = await this.#tables(connection);
+      const statements = [selectPosition(cursors, sink, source)];
+      if (token !== undefined)
+        statements.unshift({
+          text: `INSERT INTO ${cursors} (sink, topic_id, partition, writer, topic) VALUES ($1, $2, $3, $4, $5)
+            ON CONFLICT (sink, topic_id, partition) DO UPDATE SET writer = excluded.writer`,
+          values: [sink, source.topicId, String(source.partition), token, source.topic],
+        });
+      return toPosition((await connection.transact(statements)).at(-1)!);
+    });
   }
 
   async #readCursors(connection: PostgresConnection, { cursors }: Tables): Promise<Map<string, number>> {

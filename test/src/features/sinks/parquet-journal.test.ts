@@ -31,7 +31,7 @@ function archiveOn(objects: Map<string, Buffer>, around = async (request) => req
   );
 }
 
-const positionAt = (offset: number) => ({ offset, writtenEnd: offset, resent: [], restoredAtMs: 0 });
+const positionAt = (offset: number) => ({ offset, writtenEnd: offset, resent: [] });
 
 async function open(archive: Archive) {
   const journal = new Journal(archive, SOURCE);

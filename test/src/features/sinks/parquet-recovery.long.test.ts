@@ -62,50 +62,9 @@ it.each(['', '--skip-offsets 0'])(
 
     original = await startHub(path, SMALL + toml);
     await publish(original.broker.hub, 'plant', ['8']);
-    expect(await command(original, 'sinks flush lake')).toContain(
-      'A restored copy of this hub has taken over',
-    );
+    expect(await command(original, 'sinks flush lake')).toContain('Another copy of this hub has taken over');
   },
 );
-
-it.each([
-  ['has written nothing', []],
-  ['has written', ['7']],
-])('writes each record once if a restore of an older backup came first, and %s', async (_title, written) => {
-  const { path, toml, values } = setUp();
-  const original = await startHub(path, SMALL + toml);
-  onTestFinished(() => original.stop());
-  const restore = async (name: string) => {
-    mkdirSync(join(path, name));
-    await command(original, `restore ${join(path, `${name}.tar`)} ${join(path, name, 'data')}`);
-    const copy = await startHub(join(path, name), SMALL + toml);
-    onTestFinished(() => copy.stop());
-    return copy;
-  };
-  await publish(original.broker.hub, 'plant', ['1', '2']);
-  await command(original, `backup ${join(path, 'older.tar')}`);
-  await publish(original.broker.hub, 'plant', ['3']);
-  await command(original, `backup ${join(path, 'newer.tar')}`);
-  await publish(original.broker.hub, 'plant', ['4']);
-  await flush(original);
-  await publish(original.broker.hub, 'plant', ['5', '6']);
-  await command(original, `backup ${join(path, 'newest.tar')}`);
-  await original.stop();
-
-  const older = await restore('older');
-  await eventually(() => expect(older.broker.sinks!.positions('lake')).toMatchObject([{ offset: 2 }]));
-  if (written.length > 0) {
-    await publish(older.broker.hub, 'plant', written);
-    await flush(older);
-  }
-  await older.stop();
-  for (const name of ['newer', 'newest']) {
-    const copy = await restore(name);
-    await flush(copy);
-    await copy.stop();
-  }
-  expect(await values()).toEqual([1, 2, 3, 4, 5, 6, ...written.map(Number)]);
-});
 
 it('lets the original continue after a restored copy has written its waiting records', async () => {
   const { path, toml, values } = setUp();

@@ -26,6 +26,8 @@ class Target implements SinkWriter {
   isDown = false;
   isRepaired = false;
   replacesRows = false;
+  uncertainEnd = 0;
+  readonly resent: number[] = [];
   /** Replaces the next write, and may call it. */
   fault: ((commit: () => void) => void) | undefined;
 
@@ -34,18 +36,21 @@ class Target implements SinkWriter {
     return {
       cursor: {
         offset: this.offset,
+        resent: this.resent,
+        uncertainEnd: this.uncertainEnd,
         store: async (offset) => {
           this.offset = offset;
         },
       },
       rehearse: async ({ records }) => check(records),
-      write: async ({ records, nextOffset }) => {
+      write: async ({ records, nextOffset, isResent }) => {
         check(records);
         const { fault = (commit) => commit() } = this;
         this.fault = undefined;
         fault(() => {
           this.rows.push(...records.map(({ value }) => String(value)));
           this.offset = nextOffset;
+          if (isResent) this.resent.push(records[0]!.offset);
         });
       },
     };
@@ -173,6 +178,31 @@ it.each([
   expect(await sinks.redrive(name, node.broker.hub.topics.get(name)!.partitions, 10)).toBe(1);
   await untilTarget(3, rows);
   await eventually(() => expect(sinks.list()[0]).toMatchObject({ givenUp: 0, lag: 0 }));
+});
+
+it('does not repeat a redriven record whose response was lost', async () => {
+  await start('unconfirmed', ['bad', 'b']);
+  await untilTarget(2, ['b']);
+  target.isRepaired = true;
+  target.fault = (commit) => {
+    commit();
+    throw new TargetOutage('the reply was lost');
+  };
+  await sinks.redrive('unconfirmed', node.broker.hub.topics.get('unconfirmed')!.partitions, 10);
+  await eventually(() => expect(sinks.list()[0]).toMatchObject({ givenUp: 0, lag: 0 }));
+  expect(target.rows).toEqual(['b', 'bad']);
+});
+
+it('refuses to redrive a record that the target may have', async () => {
+  await start('uncertain', ['bad', 'b', 'bad', 'c'], { uncertainEnd: 1 });
+  await untilTarget(4, ['b', 'c']);
+  target.isRepaired = true;
+  const { partitions } = node.broker.hub.topics.get('uncertain')!;
+  await sinks.redrive('uncertain', partitions, 10);
+  await untilTarget(4, ['b', 'c', 'bad']);
+  expect(sinks.givenUp('uncertain', partitions[0]!)).toEqual([
+    { offset: 0, reason: expect.stringContaining('may have been redriven') },
+  ]);
 });
 
 it("remembers a record before the target's cursor passes it", async () => {

@@ -2,9 +2,9 @@
 import { randomBytes } from 'node:crypto';
 import { freeBuffer } from '../../../../../storage/base/free-buffer.ts';
 import { sum } from '../../../../../storage/base/sum.ts';
+import type { Position } from '../../position.ts';
 import { type SourcePartition, WriterFenced } from '../../writer.ts';
 import { type Archive, STATE_FOLDER, STATE_VERSION } from './archive.ts';
-import type { Position } from './position.ts';
 
 const NUMBER_DIGITS = 12;
 const ENTRY_NAME = new RegExp(`/(\\d{${NUMBER_DIGITS}})$`);

@@ -2,23 +2,23 @@
 import { hash } from 'node:crypto';
 import type { ParquetTarget, SinkTestRecord } from '../../../../../protocols/port/index.ts';
 import { DATE_MS_MAX } from '../../../../../storage/base/time-text.ts';
-import {
-  type FileTarget,
-  type ObjectStore,
-  type PartitionWriter,
-  type SinkBatch,
-  type SinkRecord,
-  type SinkWriter,
-  type SourcePartition,
-  TargetOutage,
-  type WriterContext,
+import type { Cursor } from '../../cursor-table.ts';
+import { claimPosition, convertPosition, movePosition, NO_POSITION } from '../../position.ts';
+import type {
+  FileTarget,
+  ObjectStore,
+  PartitionWriter,
+  SinkBatch,
+  SinkRecord,
+  SinkWriter,
+  SourcePartition,
+  WriterContext,
 } from '../../writer.ts';
 import { Archive } from './archive.ts';
 import type { Cell } from './cells.ts';
 import { type FileType, fileColumnsOf } from './columns.ts';
 import { Encoder } from './encoder.ts';
 import { Journal } from './journal.ts';
-import { ownPosition, type Position } from './position.ts';
 import { Rows } from './rows.ts';
 
 const PREVIEW_ROWS_MAX = 10;
@@ -43,27 +43,27 @@ export class ParquetWriter implements SinkWriter {
     this.usesKeyFields = target.columns.some(({ from }) => from.part === 'key' && from.path.length > 0);
     this.files = {
       location: hash('sha256', `${target.endpoint ?? ''} ${target.url}`).slice(0, 12),
-      writtenEnd: async (source, signal) => {
+      writtenEnd: async (source, cursor, signal) => {
         const last = await new Journal(this.#archive, source).read(signal);
-        return ownPosition(last?.position, context.restore, source).writtenEnd;
+        return convertPosition(last?.position ?? NO_POSITION, context.restore, source, cursor).position
+          .writtenEnd;
       },
     };
   }
 
-  async open(source: SourcePartition, signal: AbortSignal, isKnown = false): Promise<PartitionWriter> {
+  async open(
+    source: SourcePartition,
+    signal: AbortSignal,
+    cursor: Cursor = { offset: 0 },
+  ): Promise<PartitionWriter> {
     const [archive, encoder] = [this.#archive, this.#encoder];
-    const { restore, sink } = this.#context;
+    const isKnown = cursor.location === this.files.location;
     await archive.claim(isKnown || this.#context.hasUsed(this.files.location), signal);
     const journal = new Journal(archive, source);
     const last = await journal.read(signal);
     if (isKnown && last === undefined)
       throw archive.missing(`the position of ${source.topic}-${source.partition}`);
-    let position = ownPosition(last?.position, restore, source);
-    if (isKnown && last!.position.restoredAtMs > position.restoredAtMs)
-      throw new TargetOutage(
-        `A restored copy of this hub has taken over ${archive.url}. Stop this hub, or give this sink another url. ` +
-          `To continue here, stop the copy for good and run \`polylog sinks reset ${sink.name} --to shift:0\`.`,
-      );
+    let position = claimPosition(last?.position ?? NO_POSITION, this.#context, source, cursor);
     await journal.takeOver(last, position, signal);
 
     let addedEnd = 0;
@@ -73,24 +73,23 @@ export class ParquetWriter implements SinkWriter {
       return { isEmpty };
     };
     const commit = async (offset: number, resent: readonly number[], signal: AbortSignal): Promise<void> => {
-      const next: Position = {
-        ...position,
-        offset,
-        // The cursor moves back only if the log has lost its tail, whose offsets may then be used again.
-        writtenEnd: Math.min(offset, Math.max(position.writtenEnd, addedEnd)),
-        resent: resent.length > 0 ? resent : position.resent.filter((each) => each < offset),
-      };
+      const writtenEnd = Math.max(position.writtenEnd, addedEnd);
+      const next = movePosition({ ...position, writtenEnd }, offset, resent);
       addedEnd = 0;
       await journal.commit(next, await encoder.finish(), signal);
       position = next;
     };
     return {
-      cursor: { offset: position.offset ?? undefined, store: (offset, signal) => commit(offset, [], signal) },
+      cursor: {
+        offset: position.offset ?? undefined,
+        resent: position.resent,
+        uncertainEnd: position.uncertainEnd,
+        store: (offset, signal) => commit(offset, [], signal),
+      },
       write: (batch) => add(batch, false),
       rehearse: (batch) => add(batch, true),
       files: {
         writtenEnd: position.writtenEnd,
-        resent: position.resent,
         isFull: () => encoder.isFull,
         commit,
         discard: () => encoder.discard(),

@@ -1,0 +1,59 @@
+// The histories of one partition. Each restore starts a history, which shares the records of its backup with the history
+// that was backed up. They form a tree, whose root is the original hub's.
+import type { LastRestore } from '../../../protocols/port/index.ts';
+import type { SourcePartition } from './writer.ts';
+
+export interface History {
+  /** {@link LastRestore.skipped}, or 0 for the original. */
+  readonly skipped: number;
+  /** Distinguishes restores of the same second. Absent if the history is known only by another hub's account. */
+  readonly timeMs?: number;
+  /** Absent for the original, or if it is unknown. */
+  readonly parent?: {
+    readonly skipped: number;
+    /** Both histories have the same records below this offset. */
+    readonly sharedEnd: number;
+    /** Set if they may share more. */
+    readonly isLowerBound?: true;
+  };
+}
+
+export function ownHistory(restore: LastRestore | undefined, source: SourcePartition): History {
+  if (restore === undefined) return { skipped: 0 };
+  const { skipped, timeMs, previousSkipped, endOffsets } = restore;
+  const sharedEnd = endOffsets.get(source.topicId)?.[source.partition] ?? 0;
+  return { skipped, timeMs, parent: { skipped: previousSkipped, sharedEnd } };
+}
+
+export function isSameHistory(stored: History, own: History): boolean {
+  return stored.skipped === own.skipped && (stored.timeMs ?? own.timeMs) === own.timeMs;
+}
+
+/** The lowest or highest possible offset below which `other` has the same records as `own`. */
+export function sharedEnd(
+  own: History,
+  other: History,
+  others: readonly History[],
+  bound: 'min' | 'max',
+): number {
+  if (isSameHistory(other, own)) return Number.POSITIVE_INFINITY;
+  const [ours, theirs] = [own, other].map((history) => ancestry(history, [...others, own], bound));
+  for (const [ancestor, end] of ours!)
+    if (theirs!.has(ancestor)) return Math.min(end, theirs!.get(ancestor)!);
+  // A link is unknown.
+  return bound === 'min' ? 0 : Math.min(...ours!.values(), ...theirs!.values());
+}
+
+/** The history and its ancestors, nearest first, each with the offset below which it has the history's records. */
+function ancestry(history: History, all: readonly History[], bound: 'min' | 'max'): Map<History, number> {
+  const ends = new Map<History, number>();
+  let end = Number.POSITIVE_INFINITY;
+  for (let next: History | undefined = history; next !== undefined && !ends.has(next);) {
+    ends.set(next, end);
+    const parent: History['parent'] = next.parent;
+    if (parent !== undefined && (bound === 'min' || !parent.isLowerBound))
+      end = Math.min(end, parent.sharedEnd);
+    next = all.findLast(({ skipped }) => skipped === parent?.skipped);
+  }
+  return ends;
+}

@@ -1,0 +1,143 @@
+// A partition's position as a target stores it, and what it means to a hub after restores. See README.md.
+import type { Cursor } from './cursor-table.ts';
+import { type History, isSameHistory, ownHistory, sharedEnd } from './histories.ts';
+import { type SourcePartition, TargetOutage, type WriterContext } from './writer.ts';
+
+/** The number of redriven records that a position lists. One commit must not have more. */
+export const RESENT_RECORDS_MAX = 1000;
+
+interface Progress {
+  /** The next offset to write. Null until one is stored. */
+  readonly offset: number | null;
+  /** No file has this offset or a higher one. */
+  readonly writtenEnd: number;
+  /** The given-up records that were written most recently, oldest first. */
+  readonly resent: readonly number[];
+  /** The records that no longer fit in `resent` are below this offset. */
+  readonly forgottenEnd?: number;
+}
+
+type FormerWriter = History & Progress;
+
+export interface Position extends Progress {
+  /** `forgottenEnd` when the writer's hub took over. That hub may not know which records below it were redriven. */
+  readonly uncertainEnd?: number;
+  /** Absent until a restored hub takes over. */
+  readonly history?: History;
+  /** In the order in which they wrote. */
+  readonly former?: readonly FormerWriter[];
+}
+
+export const NO_POSITION: Position = { offset: null, writtenEnd: 0, resent: [] };
+
+/** A reset is about to take the target back from another hub, which has written up to `offset`. Nothing was changed. */
+export class CursorBehind extends Error {
+  readonly code = 'behind';
+  readonly offset: number;
+
+  constructor(offset: number) {
+    super(`Another copy of this hub has written the records below offset ${offset}.`);
+    this.offset = offset;
+  }
+}
+
+/** Converts the stored position to the offsets of this hub's log. Throws if this hub must not write. */
+export function claimPosition(
+  stored: Position,
+  context: Pick<WriterContext, 'restore' | 'sink'>,
+  source: SourcePartition,
+  cursor: Cursor,
+): Position {
+  const { position, wasReplaced, offsetMax } = convertPosition(stored, context.restore, source, cursor);
+  const offset = position.offset ?? 0;
+  const reset = `polylog sinks reset ${context.sink.name} --to`;
+  if (cursor.isReset) {
+    if (wasReplaced && offset > cursor.offset) throw new CursorBehind(offset);
+  } else if (wasReplaced)
+    throw new TargetOutage(
+      'Another copy of this hub has taken over the target after a restore. Stop this hub, or give this sink another url. ' +
+        `To continue here, stop the other copy for good and run \`${reset} shift:0\`.`,
+    );
+  else if (offsetMax > offset)
+    throw new TargetOutage(
+      `After several restores, offsets ${offset} to ${offsetMax - 1} of ${source.topic}-${source.partition} may have been written. ` +
+        `To write them regardless, run \`${reset} shift:0\`. To skip those that the target has, reset to a later offset or time.`,
+    );
+  return position;
+}
+
+/** `offsetMax` is above the position's offset if the records in between may or may not have been written. */
+export function convertPosition(
+  stored: Position,
+  restore: WriterContext['restore'],
+  source: SourcePartition,
+  cursor: Cursor,
+): { position: Position; wasReplaced: boolean; offsetMax: number } {
+  const own = ownHistory(restore, source);
+  // Release 0.11.0 stores no history, but the hub's cursor names the one that last opened the target.
+  const { history = { skipped: cursor.restore ?? 0 }, former = [], uncertainEnd: _, ...progress } = stored;
+  const isOwn = isSameHistory(history, own);
+  if (isOwn && (stored.history !== undefined || restore === undefined))
+    return { position: stored, wasReplaced: false, offsetMax: 0 };
+
+  const writers: FormerWriter[] = [...former, { ...(isOwn ? own : history), ...progress }];
+  const { parent } = own;
+  // The parent never reached the target. It has at least the records that the hub's cursor had passed before.
+  if (parent !== undefined && !writers.some(({ skipped }) => skipped === parent.skipped)) {
+    const skipped = cursor.restore ?? 0;
+    const isKnown = ![parent.skipped, own.skipped].includes(skipped);
+    const link = isKnown && { parent: { skipped, sharedEnd: cursor.offset, isLowerBound: true as const } };
+    writers.unshift({ skipped: parent.skipped, ...link, ...NO_POSITION });
+  }
+  const others = writers.filter((writer) => !isSameHistory(writer, own));
+  const progressAt = (bound: 'min' | 'max') =>
+    writers.reduce<Progress>(
+      (sum, writer) => addProgress(sum, writer, sharedEnd(own, writer, others, bound)),
+      NO_POSITION,
+    );
+  const converted = progressAt('min');
+  const { forgottenEnd } = converted;
+  return {
+    position: {
+      ...converted,
+      ...(forgottenEnd && { uncertainEnd: forgottenEnd }),
+      history: own,
+      former: others,
+    },
+    wasReplaced: !isOwn && others.length < writers.length && stored.offset !== null,
+    offsetMax: progressAt('max').offset ?? 0,
+  };
+}
+
+/** Adds the progress of the next writer, whose records below `end` are also this hub's. */
+function addProgress(sum: Progress, writer: Progress, end: number): Progress {
+  if (writer.offset === null) return sum;
+  // A writer continues where the earlier ones ended, so it is behind them only after a reset.
+  const offset = writer.offset < end ? writer.offset : Math.max(sum.offset ?? 0, end);
+  const furthest = (key: 'writtenEnd' | 'forgottenEnd'): number =>
+    Math.max(sum[key] ?? 0, Math.min(writer[key] ?? 0, end));
+  // Likewise, its list includes the earlier ones.
+  const resent = [...sum.resent.filter((each) => each >= end), ...writer.resent.filter((each) => each < end)];
+  return movePosition(
+    { ...NO_POSITION, writtenEnd: furthest('writtenEnd'), forgottenEnd: furthest('forgottenEnd') },
+    offset,
+    resent,
+  );
+}
+
+/** A position that moves back forgets the records that it will reach again. */
+export function movePosition(position: Position, offset: number, resent: readonly number[]): Position {
+  const { forgottenEnd: previousEnd = 0, uncertainEnd, ...rest } = position;
+  const listed = [...new Set([...position.resent, ...resent])].filter((each) => each < offset);
+  const forgotten = listed.splice(0, listed.length - RESENT_RECORDS_MAX);
+  const forgottenEnd = Math.max(Math.min(previousEnd, offset), ...forgotten.map((each) => each + 1));
+  return {
+    ...rest,
+    offset,
+    // The cursor of files moves back only if the log has lost its tail, whose offsets may then be used again.
+    writtenEnd: Math.min(position.writtenEnd, offset),
+    resent: listed,
+    ...(forgottenEnd > 0 && { forgottenEnd }),
+    ...(uncertainEnd !== undefined && { uncertainEnd: Math.min(uncertainEnd, offset) }),
+  };
+}

@@ -1,0 +1,103 @@
+// The position in a target, through random trees of restores.
+import { expect, it } from 'vitest';
+import {
+  CursorBehind,
+  claimPosition,
+  movePosition,
+  NO_POSITION,
+  RESENT_RECORDS_MAX,
+} from '../../../../src/features/sinks/position.ts';
+import { SOURCE } from '../../../helpers/sink-writer.ts';
+import { testRandom } from '../../../helpers/test-random.ts';
+
+const restoreOf = (skipped: number, previousSkipped: number, end: number) => ({
+  skipped,
+  previousSkipped,
+  timeMs: skipped,
+  endOffsets: new Map([[SOURCE.topicId, [end]]]),
+});
+
+const claim = (stored, restore, cursor = { offset: 0 }) =>
+  claimPosition(JSON.parse(JSON.stringify(stored)), { restore, sink: { name: 'out' } }, SOURCE, cursor);
+
+it('writes each record once, or refuses, whichever backups are restored and whichever hubs run', () => {
+  const random = testRandom();
+  const pick = (items) => items[random.below(items.length)];
+  for (let round = 0; round < 100; round++) {
+    let [stored, nextId] = [NO_POSITION, 1];
+    const written = new Set<number>();
+    const givenUp = new Set<number>();
+    const write = (record: number) => {
+      expect(written.has(record)).toBe(false);
+      written.add(record);
+    };
+    const hubs = [{ restore: undefined, log: [], cursor: { offset: 0 }, givenUp: [] }];
+    const backups = [];
+    for (let step = 0; step < 60; step++) {
+      const hub = random.below(3) === 0 ? pick(hubs) : hubs.at(-1);
+      const action = random.below(6);
+      if (action < 2) hub.log.push(nextId++, nextId++);
+      else if (action === 2) backups.push(structuredClone(hub));
+      else if (action === 3 && backups.length > 0) {
+        const backup = structuredClone(pick(backups));
+        hubs.push({
+          ...backup,
+          restore: restoreOf(nextId++, backup.restore?.skipped ?? 0, backup.log.length),
+        });
+      } else {
+        try {
+          stored = claim(stored, hub.restore, hub.cursor);
+        } catch (error) {
+          if (error.message.includes('may have been written')) continue;
+          expect(error.message).toContain('has taken over');
+          // A reset also accepts the records that may have been written.
+          if (stored.former?.some(({ parent }) => parent?.isLowerBound)) continue;
+          try {
+            stored = claim(stored, hub.restore, { ...hub.cursor, isReset: true });
+          } catch (behind) {
+            expect(behind).toBeInstanceOf(CursorBehind);
+            stored = claim(stored, hub.restore, { ...hub.cursor, offset: behind.offset, isReset: true });
+          }
+        }
+        const start = stored.offset ?? 0;
+        expect(hub.log.slice(0, start).every((id) => written.has(id) || givenUp.has(id))).toBe(true);
+        hub.givenUp = hub.givenUp.filter((offset) => !stored.resent.includes(offset));
+        const resent = hub.givenUp.splice(0, random.below(2));
+        for (const offset of resent) write(hub.log[offset]);
+        const end = start + random.below(hub.log.length - start + 1);
+        for (let offset = start; offset < end; offset++)
+          if (random.below(4) > 0) write(hub.log[offset]);
+          else {
+            givenUp.add(hub.log[offset]);
+            hub.givenUp.push(offset);
+          }
+        stored = movePosition(stored, end, resent);
+        hub.cursor = { offset: end, restore: hub.restore?.skipped };
+      }
+    }
+  }
+});
+
+it('keeps the offset that release 0.11.0 stored for a restored hub', () => {
+  const stored = claim({ ...NO_POSITION, offset: 50 }, restoreOf(7, 3, 10), { offset: 40, restore: 7 });
+  expect(stored.offset).toBe(50);
+  expect(claim(stored, restoreOf(9, 7, 45), { offset: 40, restore: 7 }).offset).toBe(45);
+  expect(claim(stored, restoreOf(9, 3, 20), { offset: 5, restore: 3 }).offset).toBe(10);
+});
+
+it('continues a replay that a reset began', () => {
+  const copy = claim(movePosition(NO_POSITION, 20, [4]), restoreOf(7, 0, 10));
+  const replaying = movePosition(movePosition(copy, 0, []), 6, []);
+  expect(claim(replaying, restoreOf(9, 7, 30), { offset: 0, restore: 7 })).toMatchObject({
+    offset: 6,
+    resent: [],
+  });
+});
+
+it('marks the redriven records that it no longer lists as uncertain, only for another hub', () => {
+  const offsets = Array.from({ length: RESENT_RECORDS_MAX }, (_, index) => 100 + index);
+  const stored = movePosition(movePosition(NO_POSITION, 5000, [3, 8]), 5000, offsets);
+  expect(stored.resent).toEqual(offsets);
+  expect(claim(stored, undefined).uncertainEnd).toBeUndefined();
+  expect(claim(stored, restoreOf(7, 0, 5000)).uncertainEnd).toBe(9);
+});
