@@ -2,6 +2,7 @@
 // far more of them than a batch.
 
 import { isUtf8 } from 'node:buffer';
+import { nameIs } from '../../../protocols/mapping/attribute-names.ts';
 import { statedTopic } from '../../../protocols/mapping/routing-headers.ts';
 import type { RecordCursor, RecordRange } from '../../../protocols/port/index.ts';
 import { markCommittedOnly } from '../../../protocols/records/committed.ts';
@@ -9,11 +10,12 @@ import { DECODED_HEADERS_MAX, OMITTED_HEADERS } from '../../../protocols/records
 import { isPrivateAttribute } from '../../../protocols/records/private-attributes.ts';
 import { freeBuffer } from '../../../storage/base/free-buffer.ts';
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
+import { equalsAscii } from './ascii.ts';
 import type { SinkBatch, SinkHeader, SinkRecord } from './writer.ts';
 
 export interface Decoding {
   /** Returns undefined if the MQTT filters exclude the cursor's record. */
-  select(cursor: RecordCursor): SinkRecord | undefined;
+  select(cursor: RecordCursor, previous: SinkRecord | undefined): SinkRecord | undefined;
   /** Applies `where` and `decode`. Gives undefined if the record does not match. Rejects if decoding is unavailable. */
   readonly decode: ((record: SinkRecord) => Promise<SinkRecord | undefined>) | undefined;
   readonly toJson: ((cursor: RecordCursor, valueJson: Buffer | undefined) => string) | undefined;
@@ -100,7 +102,7 @@ export class PendingRecords {
       if (this.#position === 'between-batches') this.#position = cursor.nextBatch() ? 'in-batch' : 'ended';
       else if (!cursor.nextRecord()) this.#position = 'between-batches';
       else if (cursor.offset >= this.#fromOffset) {
-        const record = select(cursor);
+        const record = select(cursor, this.#records.at(-1));
         if (record === undefined) continue;
         if (decode === undefined) return void this.#add(record);
         return decode(record).then(
@@ -123,13 +125,17 @@ export class PendingRecords {
   }
 }
 
-/** The buffers are views of the cursor's. */
-export function recordOf(cursor: RecordCursor): SinkRecord {
-  const headers = headersOf(cursor);
-  const attributes = attributesOf(cursor);
+/**
+ * The buffers are views of the cursor's.
+ * @param previous a record of the same range. Most of its headers repeat, and are then shared.
+ */
+export function recordOf(cursor: RecordCursor, previous?: SinkRecord): SinkRecord {
+  const headers = headersOf(cursor, previous?.headers);
+  const attributes = attributesOf(cursor, previous?.attributes);
   return {
     offset: cursor.offset,
     timestampMs: cursor.timestampMs,
+    arrivalMs: undefined,
     key: slice(cursor, cursor.keyStart, cursor.keyEnd),
     value: slice(cursor, cursor.valueStart, cursor.valueEnd),
     headers,
@@ -164,29 +170,34 @@ function headerBytes(headers: readonly SinkHeader[]): number {
   return bytes;
 }
 
-function headersOf(cursor: RecordCursor): readonly SinkHeader[] {
+function headersOf(cursor: RecordCursor, previous = NO_HEADERS): readonly SinkHeader[] {
   if (cursor.headerCount === 0) return NO_HEADERS;
   const headers: SinkHeader[] = [];
   cursor.rewindHeaders();
-  while (headers.length < DECODED_HEADERS_MAX && cursor.nextHeader()) headers.push(currentItem(cursor));
+  while (headers.length < DECODED_HEADERS_MAX && cursor.nextHeader())
+    headers.push(currentItem(cursor, previous[headers.length]));
   const omitted = cursor.headerCount - headers.length;
   if (omitted > 0) headers.push({ name: OMITTED_HEADERS, value: Buffer.from(String(omitted)) });
   return headers;
 }
 
-function attributesOf(cursor: RecordCursor): readonly SinkHeader[] {
+function attributesOf(cursor: RecordCursor, previous = NO_HEADERS): readonly SinkHeader[] {
   if (cursor.attributeCount === 0) return NO_HEADERS;
   const attributes: SinkHeader[] = [];
   cursor.rewindAttributes();
   while (cursor.nextAttribute()) {
-    if (!isPrivateAttribute(cursor)) attributes.push(currentItem(cursor));
+    if (!isPrivateAttribute(cursor)) attributes.push(currentItem(cursor, previous[attributes.length]));
   }
   return attributes;
 }
 
-function currentItem(cursor: RecordCursor): SinkHeader {
-  const name = cursor.bytes.toString('utf8', cursor.nameStart, cursor.nameEnd);
-  return { name, value: slice(cursor, cursor.itemStart, cursor.itemEnd) };
+function currentItem(cursor: RecordCursor, previous: SinkHeader | undefined): SinkHeader {
+  const { bytes, nameStart, nameEnd, itemStart, itemEnd } = cursor;
+  if (previous === undefined || !equalsAscii(previous.name, bytes, nameStart, nameEnd))
+    return { name: bytes.toString('utf8', nameStart, nameEnd), value: slice(cursor, itemStart, itemEnd) };
+  const { name, value } = previous;
+  if (value !== null && itemStart >= 0 && nameIs(value, bytes, itemStart, itemEnd)) return previous;
+  return { name, value: slice(cursor, itemStart, itemEnd) };
 }
 
 function slice({ bytes }: RecordCursor, start: number, end: number): Buffer | null {

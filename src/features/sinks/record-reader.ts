@@ -107,11 +107,14 @@ export class SinkReader {
     const { jsonValueEncoding: valueEncoding } = this.#writer;
     const topicJson = JSON.stringify(topic);
     const decoder = this.#options.decodes || this.#where ? await this.#decoderOf(source) : undefined;
+    let [stamp, arrivalMs] = [Number.NaN, 0];
     return {
-      select: (cursor) => {
-        const record = this.#select(cursor, source);
-        if (record !== undefined && this.#writer.files !== undefined)
-          record.arrivalMs = this.#arrivalOf(cursor);
+      select: (cursor, previous) => {
+        const record = this.#select(cursor, source, previous);
+        if (record === undefined || this.#writer.files === undefined) return record;
+        if (cursor.arrivalStamp !== stamp)
+          [stamp, arrivalMs] = [cursor.arrivalStamp, this.#arrivalOf(cursor)];
+        record.arrivalMs = arrivalMs;
         return record;
       },
       decode: decoder && ((record) => this.#decode(decoder, record, partition)),
@@ -122,17 +125,17 @@ export class SinkReader {
     };
   }
 
-  #select(cursor: RecordCursor, source: Partition): SinkRecord | undefined {
+  #select(cursor: RecordCursor, source: Partition, previous: SinkRecord | undefined): SinkRecord | undefined {
     const { mqttFilters } = this.#options;
-    if (mqttFilters.length === 0) return this.#withKeyTopic(recordOf(cursor), cursor, source);
+    if (mqttFilters.length === 0) return this.#withKeyTopic(recordOf(cursor, previous), cursor, source);
     const { topic, partition } = source;
     const mqttTopic = this.#hub.mapping.topicOf(cursor, topic, partition).messageTopic;
     const matches = (name: string): boolean => matchesAny(mqttFilters, name);
     // Subscribers here receive a record from another hub's sink under this topic's name, not the device's.
-    const record = cursor.headerCount > 0 ? recordOf(cursor) : undefined;
+    const record = cursor.headerCount > 0 ? recordOf(cursor, previous) : undefined;
     if (record?.mqttTopic !== undefined && originsOf(record, topic).length > 0)
       return matches(record.mqttTopic) || matches(mqttTopic) ? record : undefined;
-    return matches(mqttTopic) ? { ...(record ?? recordOf(cursor)), mqttTopic } : undefined;
+    return matches(mqttTopic) ? { ...(record ?? recordOf(cursor, previous)), mqttTopic } : undefined;
   }
 
   /** An imported record has no stamp. */
@@ -143,7 +146,8 @@ export class SinkReader {
   #withKeyTopic(record: SinkRecord, cursor: RecordCursor, { topic, partition }: Partition): SinkRecord {
     if (!this.#writer.usesMqttTopic || record.mqttTopic !== undefined) return record;
     const mapping = this.#hub.mapping.topicOf(cursor, topic, partition);
-    return mapping.by === 'name' ? record : { ...record, mqttTopic: mapping.messageTopic };
+    if (mapping.by !== 'name') record.mqttTopic = mapping.messageTopic;
+    return record;
   }
 
   async #decoderOf({ topic, topicId }: Partition): Promise<ValueDecoder> {

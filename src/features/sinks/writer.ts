@@ -58,7 +58,7 @@ export interface SinkRecord {
   /** -1 if the record has no timestamp. */
   readonly timestampMs: number;
   /** When the hub received the record, if the writer has {@link SinkWriter.files}. */
-  arrivalMs?: number;
+  arrivalMs?: number | undefined;
   readonly key: Buffer | null;
   /** Null for a tombstone. */
   readonly value: Buffer | null;
@@ -66,7 +66,7 @@ export interface SinkRecord {
   /** The fields of another protocol, such as `mqtt.qos`, which Kafka consumers see as headers. */
   readonly attributes: readonly SinkHeader[];
   /** The MQTT topic that the record was published to, here or on another hub, or the one that its key selects or that matched the `mqtt` filters. */
-  readonly mqttTopic: string | undefined;
+  mqttTopic: string | undefined;
   /** The record in the admin API's form, if the writer has a `jsonValueEncoding`. */
   readonly json?: string | undefined;
   /** With `decode`, the JSON text of each part that has a known format. */

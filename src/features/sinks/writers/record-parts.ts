@@ -19,15 +19,16 @@ export function headersOf({ headers, attributes }: SinkRecord): string {
   return headersJson([...headers, ...attributes.filter(({ name }) => name !== TOPIC_ATTRIBUTE)]);
 }
 
-/** True only if {@link headersOf} gives the same for both. */
+/** True only if {@link headersOf} gives the same for both. The reader shares a header that repeats. */
 export function haveSameHeaders(a: SinkRecord, b: SinkRecord): boolean {
-  const areSame = (left: readonly SinkHeader[], right: readonly SinkHeader[], omitted?: string): boolean =>
-    left.length === right.length &&
-    left.every(({ name, value }, at) => {
-      const other = right[at]!;
-      return name === other.name && (name === omitted || (value !== null && other.value?.equals(value)));
-    });
   return areSame(a.headers, b.headers) && areSame(a.attributes, b.attributes, TOPIC_ATTRIBUTE);
+}
+
+function areSame(left: readonly SinkHeader[], right: readonly SinkHeader[], omitted?: string): boolean {
+  if (left.length !== right.length) return false;
+  for (let at = 0; at < left.length; at++)
+    if (left[at] !== right[at] && !(left[at]!.name === omitted && right[at]!.name === omitted)) return false;
+  return true;
 }
 
 export function headerOf({ headers, attributes }: SinkRecord, name: string): Buffer | null {

@@ -251,3 +251,57 @@ it('is full when records scatter over many days', () => {
   add(scattered(300, 300));
   expect(files.isFull).toBe(true);
 });
+
+it.each([
+  ['double', [0, -0, 1.5, null], { min_value: -0, max_value: 1.5 }],
+  ['double', [1, Number.NaN], { min_value: undefined, max_value: undefined }],
+  ['int64', [7n, null, -(2n ** 63n)], { min_value: -(2n ** 63n), max_value: 7n }],
+  ['boolean', [true, true, null, false], { min_value: false, max_value: true }],
+  ['string', ['😀', '\uffff', null, 'a'], { min_value: 'a', max_value: '😀' }],
+  ['string', ['same'], { min_value: 'same', max_value: 'same' }],
+  ['string', [null], { min_value: undefined, null_count: 300n }],
+])('keeps the repeated values of a %s column, and bounds them %#', async (type, values, statistics) => {
+  const { files, add } = filesFor({ columns: [{ name: 'v', from: 'value', type }] });
+  const expected = Array.from({ length: 300 }, (_, at) => values[at % values.length]);
+  const records = expected.map((value, offset) =>
+    sinkRecord(offset, value === null ? null : Object.is(value, -0) ? '-0' : String(value)),
+  );
+  for (let start = 0; start < records.length; start += 7) add(records.slice(start, start + 7));
+  const [{ bytes }] = files.finish();
+  expect((await parquetRows(bytes)).map(({ v }) => v)).toEqual(expected);
+  expect(parquetMetadata(bytes.buffer).row_groups[0].columns[0].meta_data.statistics).toMatchObject(
+    statistics,
+  );
+});
+
+it('keeps the rows of several row groups in order', async () => {
+  const { files, add } = filesFor({});
+  const values = Array.from({ length: 60 }, (_, at) => `"${String(at).repeat(50_000)}"`);
+  const offsetOf = (at) => 2 ** 31 - 30 + at;
+  for (const [at, value] of values.entries()) add([sinkRecord(offsetOf(at), value)]);
+  const [{ bytes }] = files.finish();
+  expect(parquetMetadata(bytes.buffer).row_groups.length).toBeGreaterThan(1);
+  expect((await parquetRows(bytes)).map(({ offset, value }) => [Number(offset), value])).toEqual(
+    values.map((value, at) => [offsetOf(at), value]),
+  );
+});
+
+it('packs headers that neighbouring records share, in whole or by name', () => {
+  const header = (name, value) => ({ name, value: value && Buffer.from(value) });
+  const shared = header('unit', 'C');
+  const lists = [
+    [shared, header('é', '1')],
+    [shared, header('é', null)],
+    [],
+    [header('', 'x'), shared],
+    [shared],
+  ];
+  const records = lists.map((headers, offset) =>
+    sinkRecord(offset, '1', {
+      headers,
+      attributes: lists.at(-offset),
+      mqttTopic: offset % 2 ? '😀/a' : undefined,
+    }),
+  );
+  expect([...unpack(pack(records))]).toMatchObject(records);
+});

@@ -2,7 +2,7 @@
 import type { ParquetColumn } from '../../../../../protocols/port/index.ts';
 import { type LocalZone, parseTime } from '../../../../../storage/base/time-text.ts';
 
-/** Bytes in a string column are UTF-8. A bigint is an int64 or a timestamp. */
+/** Bytes in a string column are UTF-8. A bigint is an int64 or a timestamp, which in a sequence column is a number. */
 export type Cell = Uint8Array | string | number | bigint | boolean | null;
 
 /** The message completes "The value for column X …", and may quote the value. */

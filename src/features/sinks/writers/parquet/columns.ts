@@ -1,4 +1,5 @@
 // The columns of a Parquet sink's files.
+import type { SchemaElement } from 'hyparquet-writer/src/index.js';
 import type { ParquetColumn, ParquetTarget } from '../../../../../protocols/port/index.ts';
 
 export type Layout = Pick<ParquetTarget, 'columns' | 'rowsFrom' | 'timeZone'>;
@@ -9,9 +10,24 @@ export type FileType = ParquetColumn['type'] | 'timestamp(ms)' | 'binary';
 export interface FileColumn {
   readonly name: string;
   readonly type: FileType;
-  /** Whether neighbouring rows have close values. */
+  /** Whether the cells are safe integers, and those of neighbouring rows are close. */
   readonly isSequence?: boolean;
+  /** Whether the cells are bytes, even if the type is `string`. */
+  readonly hasBytes?: boolean;
 }
+
+export const ELEMENTS = {
+  string: { type: 'BYTE_ARRAY', converted_type: 'UTF8', logical_type: { type: 'STRING' } },
+  binary: { type: 'BYTE_ARRAY' },
+  boolean: { type: 'BOOLEAN' },
+  int64: { type: 'INT64' },
+  double: { type: 'DOUBLE' },
+  timestamp: { type: 'INT64', logical_type: { type: 'TIMESTAMP', isAdjustedToUTC: true, unit: 'NANOS' } },
+  'timestamp(ms)': {
+    type: 'INT64',
+    logical_type: { type: 'TIMESTAMP', isAdjustedToUTC: true, unit: 'MILLIS' },
+  },
+} as const satisfies Record<FileType, Omit<SchemaElement, 'name'>>;
 
 const DEFAULT_COLUMNS: readonly FileColumn[] = [
   { name: 'topic', type: 'string' },
@@ -19,12 +35,12 @@ const DEFAULT_COLUMNS: readonly FileColumn[] = [
   { name: 'offset', type: 'int64', isSequence: true },
   { name: 'time', type: 'timestamp(ms)', isSequence: true },
   { name: 'key', type: 'string' },
-  { name: 'key_bytes', type: 'binary' },
+  { name: 'key_bytes', type: 'binary', hasBytes: true },
   { name: 'mqtt_topic', type: 'string' },
   { name: 'headers', type: 'string' },
-  { name: 'value', type: 'string' },
-  { name: 'value_bytes', type: 'binary' },
-  { name: 'value_text', type: 'string' },
+  { name: 'value', type: 'string', hasBytes: true },
+  { name: 'value_bytes', type: 'binary', hasBytes: true },
+  { name: 'value_text', type: 'string', hasBytes: true },
 ];
 
 export function fileColumnsOf({ columns }: Layout): readonly FileColumn[] {
@@ -33,7 +49,8 @@ export function fileColumnsOf({ columns }: Layout): readonly FileColumn[] {
     name,
     type: type === 'timestamp' && part === 'time' ? 'timestamp(ms)' : type,
     isSequence:
-      (type === 'timestamp' || type === 'int64') &&
-      (part === 'partition' || part === 'offset' || part === 'time'),
+      part === 'time'
+        ? type === 'timestamp' || type === 'int64'
+        : type === 'int64' && (part === 'partition' || part === 'offset'),
   }));
 }

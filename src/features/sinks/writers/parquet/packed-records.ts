@@ -2,48 +2,63 @@
 import type { SinkHeader, SinkRecord } from '../../writer.ts';
 
 export interface PackedRecords {
-  /** For each record, its numbers and the lengths of its parts, in the order of {@link unpack}. -1 stands for null. */
+  /** For each record, its numbers and the lengths of its parts, in the order of {@link unpack}. */
   readonly numbers: Float64Array<ArrayBuffer>;
   readonly bytes: Uint8Array<ArrayBuffer>;
-  /** Each distinct header name once. */
-  readonly names: readonly string[];
-  readonly mqttTopics: readonly (string | undefined)[];
+  /** The MQTT topics and the header names. Cloning one string is far cheaper than cloning each. */
+  readonly text: string;
 }
 
+/** The length of a part that is null or undefined. */
+const ABSENT = -1;
+/** Stands for a header, or for its name, that the previous record has at the same position. */
+const [SAME_HEADER, SAME_NAME] = [-2, -3];
+/** The numbers of a record without headers, including those of `decoded`. */
+const RECORD_NUMBERS_MAX = 11;
+const NO_HEADERS: readonly SinkHeader[] = [];
+
 export function pack(records: readonly SinkRecord[]): PackedRecords {
-  const numbers: number[] = [];
+  let count = 0;
+  for (const { headers, attributes } of records)
+    count += RECORD_NUMBERS_MAX + 2 * (headers.length + attributes.length);
+  const numbers = new Float64Array(count);
   const parts: Buffer[] = [];
-  const names = new Map<string, number>();
-  let byteLength = 0;
+  let [index, byteLength, text] = [0, 0, ''];
   const addBytes = (part: Buffer | null | undefined): void => {
-    numbers.push(part ? part.length : -1);
+    numbers[index++] = part ? part.length : ABSENT;
     if (!part) return;
     parts.push(part);
     byteLength += part.length;
   };
-  const addHeaders = (headers: readonly SinkHeader[]): void => {
-    numbers.push(headers.length);
-    for (const { name, value } of headers) {
-      numbers.push(names.getOrInsert(name, names.size));
-      addBytes(value);
+  const addText = (part: string | undefined): void => {
+    numbers[index++] = part?.length ?? ABSENT;
+    text += part ?? '';
+  };
+  const addHeaders = (headers: readonly SinkHeader[], previous = NO_HEADERS): void => {
+    numbers[index++] = headers.length;
+    for (let at = 0; at < headers.length; at++) {
+      const header = headers[at]!;
+      if (header === previous[at]) numbers[index++] = SAME_HEADER;
+      else {
+        if (header.name === previous[at]?.name) numbers[index++] = SAME_NAME;
+        else addText(header.name);
+        addBytes(header.value);
+      }
     }
   };
-  for (const {
-    offset,
-    timestampMs,
-    arrivalMs = timestampMs,
-    key,
-    value,
-    decoded,
-    headers,
-    attributes,
-  } of records) {
-    numbers.push(offset, timestampMs, arrivalMs);
-    addBytes(key);
-    addBytes(value);
-    addHeaders(headers);
-    addHeaders(attributes);
-    numbers.push(Number(decoded !== undefined));
+  let previous: SinkRecord | undefined;
+  for (const record of records) {
+    const { timestampMs, decoded } = record;
+    numbers[index++] = record.offset;
+    numbers[index++] = timestampMs;
+    numbers[index++] = record.arrivalMs ?? timestampMs;
+    addBytes(record.key);
+    addBytes(record.value);
+    addHeaders(record.headers, previous?.headers);
+    addHeaders(record.attributes, previous?.attributes);
+    addText(record.mqttTopic);
+    previous = record;
+    numbers[index++] = Number(decoded !== undefined);
     if (decoded === undefined) continue;
     addBytes(decoded.key);
     addBytes(decoded.value);
@@ -54,40 +69,54 @@ export function pack(records: readonly SinkRecord[]): PackedRecords {
     bytes.set(part, position);
     position += part.length;
   }
-  const mqttTopics = records.map(({ mqttTopic }) => mqttTopic);
-  return { numbers: new Float64Array(numbers), bytes, names: [...names.keys()], mqttTopics };
+  return { numbers: numbers.subarray(0, index), bytes, text };
 }
 
 /** Yields one record at a time, so that each is garbage before a collection has to copy it. */
-export function* unpack({ numbers, bytes, names, mqttTopics }: PackedRecords): Generator<SinkRecord> {
+export function* unpack({ numbers, bytes, text }: PackedRecords): Generator<SinkRecord> {
   const { buffer } = bytes;
-  let [index, position] = [0, 0];
+  let [index, position, textPosition] = [0, 0, 0];
   const next = (): number => numbers[index++]!;
   const nextBytes = (): Buffer | null => {
-    const length = next();
-    if (length < 0) return null;
+    const length = next() | 0;
+    if (length === ABSENT) return null;
     position += length;
     return Buffer.from(buffer, position - length, length);
   };
-  const nextHeaders = (): SinkHeader[] => {
-    const headers: SinkHeader[] = [];
-    for (let count = next(); count > 0; count--) headers.push({ name: names[next()]!, value: nextBytes() });
+  const textOf = (length: number): string | undefined => {
+    if (length === ABSENT) return undefined;
+    textPosition += length;
+    return text.slice(textPosition - length, textPosition);
+  };
+  const nextHeaders = (previous = NO_HEADERS): readonly SinkHeader[] => {
+    const count = next();
+    if (count === 0) return NO_HEADERS;
+    const headers = new Array<SinkHeader>(count);
+    for (let at = 0; at < count; at++) {
+      const length = next();
+      headers[at] =
+        length === SAME_HEADER
+          ? previous[at]!
+          : { name: length === SAME_NAME ? previous[at]!.name : textOf(length)!, value: nextBytes() };
+    }
     return headers;
   };
   const nextDecoded = (): SinkRecord['decoded'] => {
     const [key, value] = [nextBytes(), nextBytes()];
     return { ...(key && { key }), ...(value && { value }) };
   };
-  for (const mqttTopic of mqttTopics)
-    yield {
+  for (let record: SinkRecord | undefined; index < numbers.length;) {
+    record = {
       offset: next(),
       timestampMs: next(),
       arrivalMs: next(),
       key: nextBytes(),
       value: nextBytes(),
-      headers: nextHeaders(),
-      attributes: nextHeaders(),
+      headers: nextHeaders(record?.headers),
+      attributes: nextHeaders(record?.attributes),
+      mqttTopic: textOf(next()),
       decoded: next() === 1 ? nextDecoded() : undefined,
-      mqttTopic,
     };
+    yield record;
+  }
 }

@@ -1,5 +1,6 @@
 // The thread that encodes a Parquet sink's files. See encoder.ts.
 import { parentPort, workerData } from 'node:worker_threads';
+import { freeBuffer } from '../../../../../storage/base/free-buffer.ts';
 import { RecordRejected, type SourcePartition } from '../../writer.ts';
 import type { Layout } from './columns.ts';
 import { DayFiles } from './day-files.ts';
@@ -21,12 +22,13 @@ const files = new DayFiles(workerData as Layout);
 function add({ records, source, isRehearsal }: AddRequest): AddReply {
   try {
     const rowCount = files.add(unpack(records), source, records.bytes.length, isRehearsal);
-    // Right after a row group, little is alive. V8 would let the garbage grow by 30 MiB. Only the command exposes `gc`.
-    if (rowCount > 0 && !isRehearsal && !files.hasBufferedRows) globalThis.gc?.();
     return { rowCount, isFull: files.isFull };
   } catch (error) {
     if (!(error instanceof RecordRejected)) throw error;
     return { message: error.message, offset: error.offset, summary: error.summary };
+  } finally {
+    freeBuffer(records.bytes);
+    records.numbers.buffer.transfer(0);
   }
 }
 

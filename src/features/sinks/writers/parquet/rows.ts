@@ -6,6 +6,7 @@ import type { LocalZone } from '../../../../../storage/base/time-text.ts';
 import { timeZoneOf } from '../../../../../storage/base/time-zone.ts';
 import { compileRules } from '../../../schemas/formats/json/scan-rules.ts';
 import { scan } from '../../../schemas/formats/json/scanner.ts';
+import { equalsAscii } from '../../ascii.ts';
 import { RecordRejected, type SinkRecord, type SourcePartition } from '../../writer.ts';
 import { isJsonb, isText } from '../postgres-values.ts';
 import {
@@ -107,15 +108,14 @@ export class Rows {
     const { columns } = this.#layout;
     if (columns.length > 0) return columns.map((column) => this.#cell(record, source, element, column));
     const { key, offset, mqttTopic = null } = record;
-    const timeMs = timeOf(record);
     const keyText = key === null ? null : keyTextOf(key, mqttTopic);
     const value = element === undefined ? readValue(record) : this.#elementJson(record, element);
     const isJson = value !== null && (element !== undefined || this.#isJson(value));
     return [
       source.topic,
-      BigInt(source.partition),
-      BigInt(offset),
-      timeMs === null ? null : BigInt(timeMs),
+      source.partition,
+      offset,
+      timeOf(record),
       keyText,
       keyText === null ? key : null,
       mqttTopic,
@@ -172,7 +172,7 @@ export class Rows {
         const number =
           from.part === 'time' ? timeOf(record) : from.part === 'offset' ? record.offset : source.partition;
         if (number === null) return null;
-        if (type === 'int64' || (type === 'timestamp' && from.part === 'time')) return BigInt(number);
+        if (type === 'int64' || (type === 'timestamp' && from.part === 'time')) return number;
         text = String(number);
         break;
       }
@@ -232,10 +232,7 @@ export class Rows {
 
 /** Null unless the key is text. It is usually the MQTT topic, whose string is then shared. */
 function keyTextOf(key: Buffer, mqttTopic: string | null): string | null {
-  let isTopic = key.length === mqttTopic?.length;
-  for (let at = 0; isTopic && at < key.length; at++)
-    isTopic = key[at]! < 0x80 && key[at] === mqttTopic!.charCodeAt(at);
-  if (isTopic) return mqttTopic;
+  if (mqttTopic !== null && equalsAscii(mqttTopic, key, 0, key.length)) return mqttTopic;
   return isText(key) ? key.toString() : null;
 }
 

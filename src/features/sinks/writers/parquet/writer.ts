@@ -25,8 +25,8 @@ const PREVIEW_ROWS_MAX = 10;
 const PREVIEW_LENGTH_MAX = 200;
 
 export class ParquetWriter implements SinkWriter {
-  /** Packing a batch takes the main thread, so it is kept below a millisecond. */
-  readonly batchRecordsMax = 1000;
+  /** The objects of a larger batch outlive the young generation, and cause full collections in both threads. */
+  readonly batchRecordsMax = 250;
   readonly usesKeyFields: boolean;
   readonly usesMqttTopic = true;
   readonly files: FileTarget;
