@@ -78,7 +78,13 @@ export class BulkClients {
       join(home, 'polylog.toml'),
       `\n[[sink]]\nname = "lake"\ntopics = ["${topic}"]\nurl = "file://${lake}"\n`,
     );
-    for (const command of ['reload', 'sinks flush lake', 'sinks pause lake']) await this.polylog(command);
+    // Starting the command would take a core from the fleet for longer than 1% of the run.
+    const post = (path: string) =>
+      this.run('curl', '--silent', '--fail', '-X', 'POST', `${this.#hub.adminUrl}/api/v1/${path}`);
+    await post('config:reload');
+    for (let query = ''; !JSON.parse(String(await post(`sinks/lake:flush${query}`))).isStored;)
+      query = '?wait=again';
+    await post('sinks/lake:pause');
   }
 
   /** Waits until every closed segment has shrunk. Each dataset compresses to less than half. */
