@@ -115,6 +115,11 @@ export class WorkScheduler {
     return this.#groups;
   }
 
+  /** Whether a small request has arrived within QUIET_MS. */
+  get hasRecentRequest(): boolean {
+    return this.#loop.now() < this.#quietFromMs;
+  }
+
   mayRun(kind: WorkKind, owner: WorkOwner): boolean {
     const nowMs = this.#loop.now();
     const budgetMs = this.#budgetAt(nowMs);

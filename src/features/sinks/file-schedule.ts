@@ -1,11 +1,15 @@
 // Decides when a partition's records become a file: after the sink's `linger`, when there are enough, or on a flush.
+// It also paces the writing while clients are active.
 import type { Hub, Partition } from '../../../protocols/port/index.ts';
 import { lagFrom } from '../../../protocols/records/lag.ts';
+import { thread } from '../../../storage/base/scheduler.ts';
 import { ageMs } from '../../../storage/base/wall-time.ts';
 
 /** Typical readings make a file of several MiB at either limit. */
 const ENOUGH = { records: 500_000, bytes: 64 * 1024 * 1024 };
 const FIRST_READ_BYTES = 4096;
+/** About twice the time that a batch takes. */
+const PAUSE_MS = 4;
 
 export class FileSchedule {
   readonly #hub: Hub;
@@ -15,6 +19,8 @@ export class FileSchedule {
   #dueEnd = 0;
   /** When the records from this offset are due, on the monotonic clock. */
   #deadline: { readonly offset: number; readonly atMs: number } | undefined;
+  /** The offsets that were waiting when the current catch-up began. */
+  #backlog = { start: 0, end: 0 };
 
   constructor(hub: Hub, partition: Partition, lingerMs: number) {
     this.#hub = hub;
@@ -46,6 +52,17 @@ export class FileSchedule {
     if (clock.monotonic() < this.#deadline.atMs) return false;
     this.hasten();
     return true;
+  }
+
+  /**
+   * How long to pause before the batch at the offset, so that clients find the cores free. There is no pause unless the
+   * sink has written twice as many records as have arrived meanwhile, so pauses cannot keep it from catching up.
+   */
+  pauseMs(offset: number): number {
+    const end = this.#partition.lastStableOffset;
+    if (offset >= this.#backlog.end || offset < this.#backlog.start) this.#backlog = { start: offset, end };
+    const isGaining = offset - this.#backlog.start > 2 * (end - this.#backlog.end);
+    return isGaining && thread.scheduler.hasRecentRequest ? PAUSE_MS : 0;
   }
 
   #hasEnough(offset: number): boolean {

@@ -590,9 +590,11 @@ export class PartitionCopier {
   }
 
   async #send(writer: PartitionWriter, pending: PendingRecords, counters: Tally): Promise<void> {
-    const { hub } = this.#context;
+    const { hub, stopping } = this.#context;
     const turnEndMs = hub.clock.monotonic() + TURN_MS;
     while (this.#mayContinue && hub.clock.monotonic() < turnEndMs && !writer.files?.isFull()) {
+      const pauseMs = this.#schedule?.pauseMs(this.#offset) ?? 0;
+      if (pauseMs > 0) await stopping.wait(pauseMs);
       const batch = await this.#sender.next(pending, this.#offset);
       const { records, nextOffset } = batch;
       if (records.length === 0) {
