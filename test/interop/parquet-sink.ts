@@ -108,6 +108,25 @@ export const parquetReaders: InteropCase = {
         String(await run(duckdbProgram(), ['-csv', '-noheader', '-c', query])),
         'ZSTD,true\n4,21.5\n',
       );
+
+      // Values that repeat get dictionaries, with one entry for `t` and two for the others.
+      const others = { ...fields, s: '', b: false, i: 300, d: -0.25 };
+      const repeated = Array.from(
+        { length: 1000 },
+        (_none, at) => [fields, nulls, others][((at * at) % 7) % 3]!,
+      );
+      const second = await RawKafka.connect(hub.kafkaPort);
+      const batch = repeated.map((row) => ({
+        key: null,
+        value: Buffer.from(JSON.stringify(row)),
+        headers: [],
+      }));
+      await second.produce('plant', 0, recordBatch(batch, { timestampsMs: batch.map(() => START_MS) }));
+      second.close();
+      await polylog(hub, 'sinks flush typed');
+      typedRows.push(...repeated.map((row, at) => ({ offset: VALUES.length + at, ...row, date: dates[0] })));
+      for (const [reader, rows] of await readTables(join(typed, 'plant')))
+        deepEqual({ reader, rows }, { reader, rows: typedRows });
     } finally {
       await Promise.all([hub.stop(), s3.stop()]);
       remove();
