@@ -12,8 +12,6 @@ export interface Bench {
   readonly generators: Generators;
   /** An empty directory private to the probe. */
   readonly directory: string;
-  /** A directory shared by all rows of the suite. */
-  readonly suiteDirectory: string;
   /** Multiplier for counts and durations. */
   readonly scale: number;
   /** Returns those of the named peers that are selected and available. */

@@ -9,9 +9,6 @@ export const mainThreadCpuSeconds = (pid: number): number => cpuSeconds(read(pid
 /** The time of the children that have exited. */
 export const childrenCpuSeconds = (pid: number): number => cpuSeconds(read(pid, 'stat'), 13);
 
-export const parentOf = (pid: number): number =>
-  Number(/^PPid:\s*(\d+)/m.exec(read(pid, 'status'))?.[1] ?? 0);
-
 function cpuSeconds(stat: string, userField = 11): number {
   // The command name in parentheses may contain any character, so count fields from its end.
   const fields = stat.split(') ').at(-1)?.split(' ') ?? [];

@@ -13,7 +13,7 @@ import { Peers } from './peers.ts';
 import type { Bench, Probe } from './probe.ts';
 import { printLine, printRow, printSummary, type Row, type Run } from './report.ts';
 import { describeFailure, measureScenario } from './rounds.ts';
-import { SUITES, selectScenarios } from './suites.ts';
+import { SUITES } from './suites.ts';
 
 const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard …] [options]
   --peers NAME,…   kafka, mosquitto or none (default: all available)
@@ -80,11 +80,15 @@ async function main(): Promise<void> {
     const rows: Row[] = [];
     for (const suite of suites)
       rows.push(
-        ...(await measureSuite(suite, selectScenarios(suite, options.only), {
-          generators,
-          peers,
-          directory: directory.path,
-        })),
+        ...(await measureSuite(
+          suite,
+          SUITES[suite]!.filter(({ name }) => name.includes(options.only)),
+          {
+            generators,
+            peers,
+            directory: directory.path,
+          },
+        )),
       );
     printSummary(rows);
     const run: Run = { machine, rounds, scale, missing, rows };
@@ -140,7 +144,7 @@ function benchOf({ generators, peers }: Tools, suiteDirectory: string, index: nu
   const directory = join(suiteDirectory, `row-${index}`);
   mkdirSync(directory);
   const named = (...names: readonly string[]) => peers.named(names);
-  return { generators, directory, suiteDirectory, scale, peers: named };
+  return { generators, directory, scale, peers: named };
 }
 
 /** Reports the reason and returns undefined if the row fails. */

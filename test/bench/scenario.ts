@@ -12,10 +12,6 @@ export const METRICS = {
   p99Ms: 'ms p99',
   ms: 'ms',
   cpuMs: 'ms CPU',
-  startCpuMs: 'ms CPU to start',
-  cpuMicrosecondsPerOperation: 'µs CPU/operation',
-  writtenBytesPerOperation: 'B written/operation',
-  readBytesPerOperation: 'B read/operation',
   readKiB: 'KiB read',
   writtenKiB: 'KiB written',
   bytesPerRecord: 'B/record',
@@ -55,8 +51,6 @@ export interface Measurement {
   readonly isOnce?: boolean;
   /** Set if every round starts new processes, which a warm-up round would not affect. */
   readonly skipsWarmUp?: boolean;
-  /** Takes minutes, so it runs only if `--only` selects it. */
-  readonly isLong?: boolean;
 }
 
 export const needsWarmUp = ({ isOnce, skipsWarmUp }: Measurement): boolean => !isOnce && !skipsWarmUp;
