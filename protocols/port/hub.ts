@@ -44,6 +44,8 @@ export interface LastRestore {
   readonly previousSkipped: number;
   /** By the clock of the machine that ran the restore. */
   readonly timeMs: number;
+  /** That of the restore before. Absent if there was none, or if release 0.11.0 ran this one. */
+  readonly previousTimeMs?: number;
   /** The restored log ends, by topic ID and partition. Internal topics are omitted. */
   readonly endOffsets: ReadonlyMap<string, readonly number[]>;
   /** Likewise, the offsets of the first records after the restore. */

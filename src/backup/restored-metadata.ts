@@ -43,7 +43,8 @@ export async function writeRestoredMetadata(
   acceptsShorterRetention = false,
 ): Promise<void> {
   const { metadata } = description;
-  const { skipped: previousSkipped = 0, timeMs: previousMs = ORIGIN_MS } = readLastRestore(metadata) ?? {};
+  const previous = readLastRestore(metadata);
+  const { skipped: previousSkipped = 0, timeMs: previousMs = ORIGIN_MS } = previous ?? {};
   const timeMs = Date.now();
   // All backups since the previous restore count from one instant. A second attempt therefore skips the numbers of the
   // first, whichever of them it restores.
@@ -70,6 +71,7 @@ export async function writeRestoredMetadata(
       skipped: previousSkipped + margin,
       previousSkipped,
       timeMs,
+      ...(previous && { previousTimeMs: previous.timeMs }),
       endOffsets: offsetsAt('offset'),
       nextOffsets: offsetsAt('endOffset'),
     });

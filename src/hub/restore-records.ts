@@ -1,6 +1,6 @@
 // The MetaStore entries that describe a hub's last restore from a backup.
 //
-//   restore                 {"skipped": 200007, "previousSkipped": 100003, "timeMs": 1735689607000}
+//   restore                 {"skipped": 200007, "previousSkipped": 100003, "timeMs": 1735689607000, "previousTimeMs": …}
 //   restore/<topicId>       the restored end offset of each partition
 //   restore/<topicId>/next  the offset of each partition's first record after the restore
 //   restored-retention      the original hub's retention settings, until the first start that is no trial

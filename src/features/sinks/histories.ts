@@ -3,14 +3,16 @@
 import type { LastRestore } from '../../../protocols/port/index.ts';
 import type { SourcePartition } from './writer.ts';
 
-export interface History {
+interface HistoryId {
   /** {@link LastRestore.skipped}, or 0 for the original. */
   readonly skipped: number;
-  /** Distinguishes restores of the same second. Absent if the history is known only by another hub's account. */
-  readonly timeMs?: number;
+  /** Distinguishes restores of the same second, if it is known. */
+  readonly timeMs?: number | undefined;
+}
+
+export interface History extends HistoryId {
   /** Absent for the original, or if it is unknown. */
-  readonly parent?: {
-    readonly skipped: number;
+  readonly parent?: HistoryId & {
     /** Both histories have the same records below this offset. */
     readonly sharedEnd: number;
     /** Set if they may share more. */
@@ -20,13 +22,13 @@ export interface History {
 
 export function ownHistory(restore: LastRestore | undefined, source: SourcePartition): History {
   if (restore === undefined) return { skipped: 0 };
-  const { skipped, timeMs, previousSkipped, endOffsets } = restore;
+  const { skipped, timeMs, previousSkipped, previousTimeMs, endOffsets } = restore;
   const sharedEnd = endOffsets.get(source.topicId)?.[source.partition] ?? 0;
-  return { skipped, timeMs, parent: { skipped: previousSkipped, sharedEnd } };
+  return { skipped, timeMs, parent: { skipped: previousSkipped, timeMs: previousTimeMs, sharedEnd } };
 }
 
-export function isSameHistory(stored: History, own: History): boolean {
-  return stored.skipped === own.skipped && (stored.timeMs ?? own.timeMs) === own.timeMs;
+export function isSameHistory(a: HistoryId, b: HistoryId): boolean {
+  return a.skipped === b.skipped && (a.timeMs ?? b.timeMs) === (b.timeMs ?? a.timeMs);
 }
 
 /** The lowest or highest possible offset below which `other` has the same records as `own`. */
@@ -53,7 +55,7 @@ function ancestry(history: History, all: readonly History[], bound: 'min' | 'max
     const parent: History['parent'] = next.parent;
     if (parent !== undefined && (bound === 'min' || !parent.isLowerBound))
       end = Math.min(end, parent.sharedEnd);
-    next = all.findLast(({ skipped }) => skipped === parent?.skipped);
+    next = parent && all.findLast((each) => isSameHistory(each, parent));
   }
   return ends;
 }

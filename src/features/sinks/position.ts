@@ -83,11 +83,11 @@ export function convertPosition(
   const writers: FormerWriter[] = [...former, { ...(isOwn ? own : history), ...progress }];
   const { parent } = own;
   // The parent never reached the target. It has at least the records that the hub's cursor had passed before.
-  if (parent !== undefined && !writers.some(({ skipped }) => skipped === parent.skipped)) {
+  if (parent !== undefined && !writers.some((writer) => isSameHistory(writer, parent))) {
     const skipped = cursor.restore ?? 0;
     const isKnown = ![parent.skipped, own.skipped].includes(skipped);
     const link = isKnown && { parent: { skipped, sharedEnd: cursor.offset, isLowerBound: true as const } };
-    writers.unshift({ skipped: parent.skipped, ...link, ...NO_POSITION });
+    writers.unshift({ skipped: parent.skipped, timeMs: parent.timeMs, ...link, ...NO_POSITION });
   }
   const others = writers.filter((writer) => !isSameHistory(writer, own));
   const progressAt = (bound: 'min' | 'max') =>

@@ -85,6 +85,13 @@ it('keeps the offset that release 0.11.0 stored for a restored hub', () => {
   expect(claim(stored, restoreOf(9, 3, 20), { offset: 5, restore: 3 }).offset).toBe(10);
 });
 
+it('distinguishes two restores of the same second', () => {
+  const first = movePosition(claim(NO_POSITION, { ...restoreOf(7, 0, 0), timeMs: 1 }), 5, []);
+  const second = movePosition(claim(first, { ...restoreOf(7, 0, 0), timeMs: 2 }), 9, []);
+  const ofFirst = { ...restoreOf(20, 7, 8), previousTimeMs: 1 };
+  expect(claim(second, ofFirst, { offset: 0, restore: 7 }).offset).toBe(5);
+});
+
 it('continues a replay that a reset began', () => {
   const copy = claim(movePosition(NO_POSITION, 20, [4]), restoreOf(7, 0, 10));
   const replaying = movePosition(movePosition(copy, 0, []), 6, []);
