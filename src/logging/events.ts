@@ -229,6 +229,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       'Space was short, so records past their retention were deleted before a bridge or sink had forwarded them.',
     'sink-records-lost': 'Records were deleted from the log before a sink had read them.',
     'sink-recovered': 'A sink that was retrying works again.',
+    'sink-rejections-unknown':
+      'Between these offsets, a sink gave up records after the backup from which the hub was restored. They are no longer listed. Check the target for them.',
     'sink-started': 'A sink started on this node.',
     'sink-stopped': 'A sink stopped on this node, for a shutdown, reload, reset or change of owner.',
     'unclean-leader-elected': 'An operator elected a replica that may lack committed records.',

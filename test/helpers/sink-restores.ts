@@ -199,6 +199,28 @@ export const RESTORE_SCENARIOS: Record<string, (hubs: Hubs) => Promise<void>> = 
     }
   },
 
+  async 'remembers the records that another copy of the hub has given up'(hubs) {
+    await hubs.write(1);
+    await hubs.start('original', 'absent');
+    await hubs.publish(-2, 3, -4, 5);
+    await hubs.backUp('backup');
+    await hubs.restore('backup', 'copy');
+    await hubs.write();
+    const redriveOne = async (expected: number[]) => {
+      await eventually(() => hubs.run('sinks redrive out --limit 1'));
+      await hubs.write();
+      await hubs.expectValues(expected);
+    };
+    await hubs.start('original', 'repaired');
+    await hubs.expectRefusal(/has taken over/);
+    await hubs.run('sinks reset out --to shift:0');
+    await eventually(() => equal(hubs.view.givenUp, 2));
+    await redriveOne([1, 2, 3, 5]);
+    await hubs.restore('backup', 'second-copy', '', 'repaired');
+    await eventually(() => equal(hubs.view.givenUp, 1));
+    await redriveOne(range(1, 5));
+  },
+
   async 'refuses a hub that was replaced, until a reset lets it continue'(hubs) {
     await hubs.write(1);
     await hubs.start('original', 'absent');

@@ -25,7 +25,8 @@ import type { Destination } from './destination.ts';
 import { errorText } from './error-text.ts';
 import { FileSchedule } from './file-schedule.ts';
 import type { PendingRecords } from './pending-records.ts';
-import { CursorBehind, RESENT_RECORDS_MAX } from './position.ts';
+import { CursorBehind } from './position.ts';
+import { RECENT_OFFSETS_MAX } from './recent-offsets.ts';
 import { type SinkReader, unreadable } from './record-reader.ts';
 import type { SinkStatus } from './sink-status.ts';
 import { type GivenUpRuns, Undelivered } from './undelivered.ts';
@@ -36,6 +37,7 @@ import {
   type RecordRejected,
   type SinkRecord,
   type SinkWriter,
+  type StoredCursor,
   TargetOutage,
 } from './writer.ts';
 
@@ -72,6 +74,7 @@ const CURSOR_ONLY_WRITE_MS = 1000;
 const EMPTY_READ_DELAY_MS = 50;
 /** The time that a target has to create a missing destination before the sink reports it. */
 const CREATION_MS = 2000;
+const REJECTED_BY_COPY = 'Another copy of this hub gave the record up before a restore.';
 const MAY_REPEAT =
   'This record may have been redriven before the hub was restored. Check the target, publish the record again if it is missing, and dismiss it.';
 
@@ -97,7 +100,7 @@ export class PartitionCopier {
   #isReset: boolean;
   /** See {@link Cursor.restore}. 0 before the first restore. */
   #restore: number;
-  /** See {@link TargetCursor.uncertainEnd}. */
+  /** See {@link StoredCursor.uncertainEnd}. */
   #uncertainEnd = 0;
   #writer: PartitionWriter | undefined;
   /** The target's cursor, if the writer has one. It lags behind `#offset` after filtered records. */
@@ -496,6 +499,7 @@ export class PartitionCopier {
     // A deposed owner that has just fenced its successor must not move the cursor from outdated state.
     if (writer.cursor !== undefined) await context.confirmOwner();
     const storedOffset = writer.cursor?.offset;
+    if (this.#isRestored && !this.#isReset && writer.cursor) this.#inheritRejected(writer.cursor);
     this.#confirmFiles(storedOffset, writer.cursor?.resent ?? []);
     this.#uncertainEnd = writer.cursor?.uncertainEnd ?? 0;
     if (this.#isReset) {
@@ -530,7 +534,8 @@ export class PartitionCopier {
       if (!(error instanceof CursorBehind)) throw error;
       // Stored first, because a reset that is repeated after the takeover would move the target's cursor back.
       const offset = this.#offset;
-      this.#offset = error.offset;
+      this.#inheritRejected(error.target);
+      this.#offset = error.target.offset!;
       onMoved(this);
       await storeCursors().catch((failure: unknown) => {
         this.#offset = offset;
@@ -538,6 +543,20 @@ export class PartitionCopier {
       });
       return this.#openTarget();
     }
+  }
+
+  /** Remembers the records beyond this hub's cursor that another copy of the hub has given up. */
+  #inheritRejected({ rejected, resent }: StoredCursor): void {
+    if (rejected === undefined) return;
+    const { hub, options } = this.#context;
+    const written = new Set(resent);
+    for (const offset of rejected.offsets)
+      if (offset >= this.#offset && !written.has(offset) && !this.undelivered.has(offset))
+        this.undelivered.add(offset, REJECTED_BY_COPY, this.#context.isAtGivenUpLimit());
+    const { topic, partition } = this.partition;
+    const [fromOffset, toOffset] = [this.#offset, rejected.forgottenEnd];
+    if (toOffset > fromOffset)
+      hub.log.warn('sink-rejections-unknown', { sink: options.name, topic, partition, fromOffset, toOffset });
   }
 
   /** Whether the hub has been restored since the target was last opened. */
@@ -624,7 +643,8 @@ export class PartitionCopier {
     const { hub, options, reader, status } = this.#context;
     const { partition, undelivered } = this;
     const turnEndMs = hub.clock.monotonic() + TURN_MS;
-    for (const offset of undelivered.firstDue(RESENT_RECORDS_MAX)) {
+    // The target's position must list all records of one commit.
+    for (const offset of undelivered.firstDue(RECENT_OFFSETS_MAX)) {
       if (!this.#mayContinue || hub.clock.monotonic() >= turnEndMs || writer.files?.isFull()) return;
       if (!undelivered.isDue(offset)) continue;
       if (this.#context.writer.replacesRows) return this.#jumpTo(writer, offset);
@@ -685,6 +705,7 @@ export class PartitionCopier {
       );
     else if (!isReported) this.undelivered.forgottenLetterCount++;
     await this.#storeUndelivered(writer);
+    writer.giveUp?.(record.offset);
     await this.#jumpTo(writer, record.offset + 1);
     this.#sender.suspects.remove();
     if (isReported) return;

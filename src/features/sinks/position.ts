@@ -1,26 +1,24 @@
 // A partition's position as a target stores it, and what it means to a hub after restores. See README.md.
 import type { Cursor } from './cursor-table.ts';
 import { type History, isSameHistory, ownHistory, sharedEnd } from './histories.ts';
-import { type SourcePartition, TargetOutage, type WriterContext } from './writer.ts';
-
-/** The number of redriven records that a position lists. One commit must not have more. */
-export const RESENT_RECORDS_MAX = 1000;
+import { addOffsets, NO_OFFSETS, type RecentOffsets, replaceBelow } from './recent-offsets.ts';
+import { type SourcePartition, type StoredCursor, TargetOutage, type WriterContext } from './writer.ts';
 
 interface Progress {
   /** The next offset to write. Null until one is stored. */
   readonly offset: number | null;
   /** No file has this offset or a higher one. */
   readonly writtenEnd: number;
-  /** The given-up records that were written most recently, oldest first. */
-  readonly resent: readonly number[];
-  /** The records that no longer fit in `resent` are below this offset. */
-  readonly forgottenEnd?: number;
+  /** The records that were given up. */
+  readonly rejected: RecentOffsets;
+  /** The given-up records that were written after all. */
+  readonly resent: RecentOffsets;
 }
 
 type FormerWriter = History & Progress;
 
 export interface Position extends Progress {
-  /** `forgottenEnd` when the writer's hub took over. That hub may not know which records below it were redriven. */
+  /** `resent.forgottenEnd` when the writer's hub took over. That hub may not know which records below it were redriven. */
   readonly uncertainEnd?: number;
   /** Absent until a restored hub takes over. */
   readonly history?: History;
@@ -28,16 +26,21 @@ export interface Position extends Progress {
   readonly former?: readonly FormerWriter[];
 }
 
-export const NO_POSITION: Position = { offset: null, writtenEnd: 0, resent: [] };
+export const NO_POSITION: Position = {
+  offset: null,
+  writtenEnd: 0,
+  rejected: NO_OFFSETS,
+  resent: NO_OFFSETS,
+};
 
-/** A reset is about to take the target back from another hub, which has written up to `offset`. Nothing was changed. */
+/** A reset is about to take the target back from another hub, which has written more. Nothing was changed. */
 export class CursorBehind extends Error {
   readonly code = 'behind';
-  readonly offset: number;
+  readonly target: StoredCursor;
 
-  constructor(offset: number) {
-    super(`Another copy of this hub has written the records below offset ${offset}.`);
-    this.offset = offset;
+  constructor(target: StoredCursor) {
+    super(`Another copy of this hub has written the records below offset ${target.offset}.`);
+    this.target = target;
   }
 }
 
@@ -52,7 +55,7 @@ export function claimPosition(
   const offset = position.offset ?? 0;
   const reset = `polylog sinks reset ${context.sink.name} --to`;
   if (cursor.isReset) {
-    if (wasReplaced && offset > cursor.offset) throw new CursorBehind(offset);
+    if (wasReplaced && offset > cursor.offset) throw new CursorBehind(toCursor(position));
   } else if (wasReplaced)
     throw new TargetOutage(
       'Another copy of this hub has taken over the target after a restore. Stop this hub, or give this sink another url. ' +
@@ -96,7 +99,7 @@ export function convertPosition(
       NO_POSITION,
     );
   const converted = progressAt('min');
-  const { forgottenEnd } = converted;
+  const { forgottenEnd } = converted.resent;
   return {
     position: {
       ...converted,
@@ -114,30 +117,33 @@ function addProgress(sum: Progress, writer: Progress, end: number): Progress {
   if (writer.offset === null) return sum;
   // A writer continues where the earlier ones ended, so it is behind them only after a reset.
   const offset = writer.offset < end ? writer.offset : Math.max(sum.offset ?? 0, end);
-  const furthest = (key: 'writtenEnd' | 'forgottenEnd'): number =>
-    Math.max(sum[key] ?? 0, Math.min(writer[key] ?? 0, end));
-  // Likewise, its list includes the earlier ones.
-  const resent = [...sum.resent.filter((each) => each >= end), ...writer.resent.filter((each) => each < end)];
-  return movePosition(
-    { ...NO_POSITION, writtenEnd: furthest('writtenEnd'), forgottenEnd: furthest('forgottenEnd') },
-    offset,
-    resent,
-  );
+  const writtenEnd = Math.max(sum.writtenEnd, Math.min(writer.writtenEnd, end));
+  const rejected = replaceBelow(sum.rejected, writer.rejected, end);
+  const resent = replaceBelow(sum.resent, writer.resent, end);
+  return movePosition({ offset, writtenEnd, rejected, resent }, offset);
 }
 
 /** A position that moves back forgets the records that it will reach again. */
-export function movePosition(position: Position, offset: number, resent: readonly number[]): Position {
-  const { forgottenEnd: previousEnd = 0, uncertainEnd, ...rest } = position;
-  const listed = [...new Set([...position.resent, ...resent])].filter((each) => each < offset);
-  const forgotten = listed.splice(0, listed.length - RESENT_RECORDS_MAX);
-  const forgottenEnd = Math.max(Math.min(previousEnd, offset), ...forgotten.map((each) => each + 1));
+export function movePosition(
+  position: Position,
+  offset: number,
+  {
+    rejected = [],
+    resent = [],
+  }: { readonly rejected?: readonly number[]; readonly resent?: readonly number[] } = {},
+): Position {
+  const { uncertainEnd } = position;
   return {
-    ...rest,
+    ...position,
     offset,
     // The cursor of files moves back only if the log has lost its tail, whose offsets may then be used again.
     writtenEnd: Math.min(position.writtenEnd, offset),
-    resent: listed,
-    ...(forgottenEnd > 0 && { forgottenEnd }),
+    rejected: addOffsets(position.rejected, rejected, offset),
+    resent: addOffsets(position.resent, resent, offset),
     ...(uncertainEnd !== undefined && { uncertainEnd: Math.min(uncertainEnd, offset) }),
   };
+}
+
+export function toCursor({ offset, rejected, resent, uncertainEnd }: Position): StoredCursor {
+  return { offset: offset ?? undefined, rejected, resent: resent.offsets, uncertainEnd };
 }

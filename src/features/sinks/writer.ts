@@ -9,6 +9,7 @@ import type {
   SinkTestRecord,
 } from '../../../protocols/port/index.ts';
 import type { Cursor } from './cursor-table.ts';
+import type { RecentOffsets } from './recent-offsets.ts';
 
 /** The longest pause that a target can ask for. */
 export const PAUSE_MAX_MS = 3_600_000;
@@ -143,6 +144,8 @@ export interface PartitionWriter {
    * same transaction.
    */
   write(batch: SinkBatch, signal: AbortSignal): Promise<WriteOutcome | undefined>;
+  /** A writer with a {@link cursor} stores with its next move that the record was given up. */
+  giveUp?(offset: number): void;
   /** Like {@link write}, but rolls back. Required with a {@link cursor}, which cannot take records out of order. */
   rehearse?(batch: SinkBatch, signal: AbortSignal): Promise<WriteOutcome | undefined>;
 }
@@ -174,13 +177,19 @@ export interface TargetCursors {
   onConnectionChange?: () => void;
 }
 
-export interface TargetCursor {
-  /** The next offset to write, as stored when the partition was opened. Undefined if none was stored. */
+/** As stored when the partition was opened. */
+export interface StoredCursor {
+  /** The next offset to write. Undefined if none was stored. */
   readonly offset: number | undefined;
+  /** The records that were given up, which the hub may not know after a restore. */
+  readonly rejected?: RecentOffsets;
   /** Given-up records that the target has since stored, which the hub may not know after a failure or a restore. */
   readonly resent?: readonly number[];
   /** `resent` may be incomplete below this offset. */
   readonly uncertainEnd?: number | undefined;
+}
+
+export interface TargetCursor extends StoredCursor {
   /** Moves the cursor without writing records: past filtered or rejected records, or in either direction for a reset. */
   store(offset: number, signal: AbortSignal): Promise<void>;
 }

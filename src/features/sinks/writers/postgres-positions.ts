@@ -1,5 +1,5 @@
 // A partition's position in the table of cursors. Its row has the offset, as in release 0.11.0. After a restore or a
-// redrive, a second row has the rest as JSON in the column `topic`, because the user may not be allowed to add a column.
+// rejection, a second row has the rest as JSON in the column `topic`, because the user may not be allowed to add a column.
 import { NO_POSITION, type Position } from '../position.ts';
 import type { SourcePartition } from '../writer.ts';
 import type { Rows, Statement } from './postgres-transaction.ts';

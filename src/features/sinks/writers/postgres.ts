@@ -6,7 +6,7 @@
 import { randomUUID } from 'node:crypto';
 import type { PostgresTarget, SinkTestRecord } from '../../../../protocols/port/index.ts';
 import type { Cursor } from '../cursor-table.ts';
-import { claimPosition, movePosition, type Position } from '../position.ts';
+import { claimPosition, movePosition, type Position, toCursor } from '../position.ts';
 import {
   type PartitionWriter,
   partitionId,
@@ -96,16 +96,17 @@ export class PostgresWriter implements SinkWriter {
     };
     const own = claim(position);
     if (detailsOf(own) !== details) await commit([], own, signal);
+    const rejected: number[] = [];
     return {
       cursor: {
-        offset: own.offset ?? undefined,
-        resent: own.resent,
-        uncertainEnd: own.uncertainEnd,
-        store: async (offset, signal) => void (await commit([], movePosition(position, offset, []), signal)),
+        ...toCursor(own),
+        store: async (offset, signal) =>
+          void (await commit([], movePosition(position, offset, { rejected: rejected.splice(0) }), signal)),
       },
+      giveUp: (offset) => void rejected.push(offset),
       write: ({ records, nextOffset, isResent }, signal) => {
         const resent = isResent ? records.map(({ offset }) => offset) : [];
-        return commit(records.map(this.#toChange), movePosition(position, nextOffset, resent), signal);
+        return commit(records.map(this.#toChange), movePosition(position, nextOffset, { resent }), signal);
       },
       rehearse: async (batch, signal) => {
         const records = batch.records.map(this.#toChange);

@@ -1,6 +1,7 @@
 // The protocol that writes each file once, on a store in memory that fails, loses responses and delays requests.
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
+import { NO_POSITION } from '../../../../src/features/sinks/position.ts';
 import { Archive } from '../../../../src/features/sinks/writers/parquet/archive.ts';
 import { Journal } from '../../../../src/features/sinks/writers/parquet/journal.ts';
 import { neverAborted, SOURCE } from '../../../helpers/sink-writer.ts';
@@ -31,7 +32,7 @@ function archiveOn(objects: Map<string, Buffer>, around = async (request) => req
   );
 }
 
-const positionAt = (offset: number) => ({ offset, writtenEnd: offset, resent: [] });
+const positionAt = (offset: number) => ({ ...NO_POSITION, offset, writtenEnd: offset });
 
 async function open(archive: Archive) {
   const journal = new Journal(archive, SOURCE);

@@ -5,8 +5,8 @@ import {
   claimPosition,
   movePosition,
   NO_POSITION,
-  RESENT_RECORDS_MAX,
 } from '../../../../src/features/sinks/position.ts';
+import { RECENT_OFFSETS_MAX } from '../../../../src/features/sinks/recent-offsets.ts';
 import { SOURCE } from '../../../helpers/sink-writer.ts';
 import { testRandom } from '../../../helpers/test-random.ts';
 
@@ -26,7 +26,6 @@ it('writes each record once, or refuses, whichever backups are restored and whic
   for (let round = 0; round < 100; round++) {
     let [stored, nextId] = [NO_POSITION, 1];
     const written = new Set<number>();
-    const givenUp = new Set<number>();
     const write = (record: number) => {
       expect(written.has(record)).toBe(false);
       written.add(record);
@@ -56,22 +55,28 @@ it('writes each record once, or refuses, whichever backups are restored and whic
             stored = claim(stored, hub.restore, { ...hub.cursor, isReset: true });
           } catch (behind) {
             expect(behind).toBeInstanceOf(CursorBehind);
-            stored = claim(stored, hub.restore, { ...hub.cursor, offset: behind.offset, isReset: true });
+            stored = claim(stored, hub.restore, {
+              ...hub.cursor,
+              offset: behind.target.offset,
+              isReset: true,
+            });
           }
         }
         const start = stored.offset ?? 0;
-        expect(hub.log.slice(0, start).every((id) => written.has(id) || givenUp.has(id))).toBe(true);
-        hub.givenUp = hub.givenUp.filter((offset) => !stored.resent.includes(offset));
+        const inherited = stored.rejected.offsets.filter((offset) => offset >= hub.cursor.offset);
+        hub.givenUp = [...hub.givenUp, ...inherited].filter((each) => !stored.resent.offsets.includes(each));
+        expect(hub.log.slice(0, start).every((id, at) => written.has(id) || hub.givenUp.includes(at))).toBe(
+          true,
+        );
         const resent = hub.givenUp.splice(0, random.below(2));
         for (const offset of resent) write(hub.log[offset]);
         const end = start + random.below(hub.log.length - start + 1);
+        const rejected = [];
         for (let offset = start; offset < end; offset++)
           if (random.below(4) > 0) write(hub.log[offset]);
-          else {
-            givenUp.add(hub.log[offset]);
-            hub.givenUp.push(offset);
-          }
-        stored = movePosition(stored, end, resent);
+          else rejected.push(offset);
+        hub.givenUp.push(...rejected);
+        stored = movePosition(stored, end, { rejected, resent });
         hub.cursor = { offset: end, restore: hub.restore?.skipped };
       }
     }
@@ -86,25 +91,25 @@ it('keeps the offset that release 0.11.0 stored for a restored hub', () => {
 });
 
 it('distinguishes two restores of the same second', () => {
-  const first = movePosition(claim(NO_POSITION, { ...restoreOf(7, 0, 0), timeMs: 1 }), 5, []);
-  const second = movePosition(claim(first, { ...restoreOf(7, 0, 0), timeMs: 2 }), 9, []);
+  const first = movePosition(claim(NO_POSITION, { ...restoreOf(7, 0, 0), timeMs: 1 }), 5);
+  const second = movePosition(claim(first, { ...restoreOf(7, 0, 0), timeMs: 2 }), 9);
   const ofFirst = { ...restoreOf(20, 7, 8), previousTimeMs: 1 };
   expect(claim(second, ofFirst, { offset: 0, restore: 7 }).offset).toBe(5);
 });
 
 it('continues a replay that a reset began', () => {
-  const copy = claim(movePosition(NO_POSITION, 20, [4]), restoreOf(7, 0, 10));
-  const replaying = movePosition(movePosition(copy, 0, []), 6, []);
+  const copy = claim(movePosition(NO_POSITION, 20, { resent: [4] }), restoreOf(7, 0, 10));
+  const replaying = movePosition(movePosition(copy, 0), 6);
   expect(claim(replaying, restoreOf(9, 7, 30), { offset: 0, restore: 7 })).toMatchObject({
     offset: 6,
-    resent: [],
+    resent: { offsets: [] },
   });
 });
 
 it('marks the redriven records that it no longer lists as uncertain, only for another hub', () => {
-  const offsets = Array.from({ length: RESENT_RECORDS_MAX }, (_, index) => 100 + index);
-  const stored = movePosition(movePosition(NO_POSITION, 5000, [3, 8]), 5000, offsets);
-  expect(stored.resent).toEqual(offsets);
+  const offsets = Array.from({ length: RECENT_OFFSETS_MAX }, (_, index) => 100 + index);
+  const stored = movePosition(movePosition(NO_POSITION, 5000, { resent: [3, 8] }), 5000, { resent: offsets });
+  expect(stored.resent.offsets).toEqual(offsets);
   expect(claim(stored, undefined).uncertainEnd).toBeUndefined();
   expect(claim(stored, restoreOf(7, 0, 5000)).uncertainEnd).toBe(9);
 });

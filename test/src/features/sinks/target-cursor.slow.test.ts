@@ -1,5 +1,6 @@
 // The engine with a writer that stores the cursor in its target, together with the records.
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import { CursorBehind } from '../../../../src/features/sinks/position.ts';
 import { Sinks } from '../../../../src/features/sinks/sinks.ts';
 import {
   RecordRejected,
@@ -27,12 +28,17 @@ class Target implements SinkWriter {
   isRepaired = false;
   replacesRows = false;
   uncertainEnd = 0;
+  /** Fails the next opening. */
+  behind: CursorBehind | undefined;
   readonly resent: number[] = [];
   /** Replaces the next write, and may call it. */
   fault: ((commit: () => void) => void) | undefined;
 
   async open(): ReturnType<SinkWriter['open']> {
     if (this.isDown) throw new TargetOutage('down');
+    const { behind } = this;
+    this.behind = undefined;
+    if (behind !== undefined) throw behind;
     return {
       cursor: {
         offset: this.offset,
@@ -203,6 +209,19 @@ it('refuses to redrive a record that the target may have', async () => {
   expect(sinks.givenUp('uncertain', partitions[0]!)).toEqual([
     { offset: 0, reason: expect.stringContaining('may have been redriven') },
   ]);
+});
+
+it("keeps a redrive when it learns of another copy's rejections, and warns of those it cannot learn", async () => {
+  await start('inherited', ['a', 'bad', 'b']);
+  await untilTarget(3, ['a', 'b']);
+  target.isDown = true;
+  const { partitions } = node.broker.hub.topics.get('inherited')!;
+  await sinks.reset('inherited', [{ partition: partitions[0]!, offset: 0 }]);
+  expect(await sinks.redrive('inherited', partitions, 10)).toBe(1);
+  const behind = new CursorBehind({ offset: 3, rejected: { offsets: [1], forgottenEnd: 1 } });
+  Object.assign(target, { behind, isRepaired: true, isDown: false });
+  await untilTarget(3, ['a', 'b', 'bad']);
+  expect(node.logged.join()).toMatch(/sink-rejections-unknown .*"fromOffset":0,"toOffset":1/);
 });
 
 it("remembers a record before the target's cursor passes it", async () => {

@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import type { ParquetTarget, SinkTestRecord } from '../../../../../protocols/port/index.ts';
 import { DATE_MS_MAX } from '../../../../../storage/base/time-text.ts';
 import type { Cursor } from '../../cursor-table.ts';
-import { claimPosition, convertPosition, movePosition, NO_POSITION } from '../../position.ts';
+import { claimPosition, convertPosition, movePosition, NO_POSITION, toCursor } from '../../position.ts';
 import type {
   FileTarget,
   ObjectStore,
@@ -67,6 +67,7 @@ export class ParquetWriter implements SinkWriter {
     await journal.takeOver(last, position, signal);
 
     let addedEnd = 0;
+    const rejected: number[] = [];
     const add = async ({ records }: SinkBatch, isRehearsal: boolean) => {
       const isEmpty = (await encoder.add(records, source, isRehearsal)) === 0;
       if (!isEmpty && !isRehearsal) addedEnd = Math.max(addedEnd, records.at(-1)!.offset + 1);
@@ -74,19 +75,21 @@ export class ParquetWriter implements SinkWriter {
     };
     const commit = async (offset: number, resent: readonly number[], signal: AbortSignal): Promise<void> => {
       const writtenEnd = Math.max(position.writtenEnd, addedEnd);
-      const next = movePosition({ ...position, writtenEnd }, offset, resent);
+      const next = movePosition({ ...position, writtenEnd }, offset, {
+        rejected: rejected.splice(0),
+        resent,
+      });
       addedEnd = 0;
       await journal.commit(next, await encoder.finish(), signal);
       position = next;
     };
     return {
       cursor: {
-        offset: position.offset ?? undefined,
-        resent: position.resent,
-        uncertainEnd: position.uncertainEnd,
+        ...toCursor(position),
         store: (offset, signal) => commit(offset, [], signal),
       },
       write: (batch) => add(batch, false),
+      giveUp: (offset) => void rejected.push(offset),
       rehearse: (batch) => add(batch, true),
       files: {
         writtenEnd: position.writtenEnd,
