@@ -1,4 +1,5 @@
 // Batches in the storage format that belong to no log yet, for sending to a partition's leader. Offsets start at 0.
+import { freeBuffer, isWorthFreeing } from '../base/free-buffer.ts';
 import { Chunk } from '../cache/tail-cache.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
 import { NO_OPTIONS } from '../format/batch-frame.ts';
@@ -9,6 +10,10 @@ const INITIAL_BYTES = 1024;
 const NO_OWNER = { evict: () => {} };
 
 const allocate = (byteLength: number): Chunk => new Chunk(Buffer.allocUnsafe(byteLength), NO_OWNER);
+
+function freeChunk({ bytes }: Chunk): void {
+  if (isWorthFreeing(bytes)) freeBuffer(bytes);
+}
 
 export interface EncodedBatch {
   readonly bytes: Buffer;
@@ -51,7 +56,7 @@ export class DetachedBatch {
   /** Adds records. If `fill` throws, the batch is unchanged. */
   add(fill: (writer: BatchWriter) => void): void {
     const writer = this.#writer;
-    const { recordCount, byteLength, maxTimestampMs } = writer;
+    const { chunk, recordCount, byteLength, maxTimestampMs } = writer;
     writer.clientPauseMs = 0;
     try {
       fill(writer);
@@ -61,6 +66,7 @@ export class DetachedBatch {
       throw error;
     } finally {
       writer.unstage();
+      if (writer.chunk !== chunk) freeChunk(chunk);
     }
   }
 
@@ -84,6 +90,11 @@ export class DetachedBatch {
     const { chunk, byteLength, recordCount, isMarked, needsFlush } = this.#writer;
     this.#encoded = { bytes: chunk.bytes.subarray(0, byteLength), recordCount, isMarked, needsFlush };
     return this.#encoded;
+  }
+
+  /** Frees the encoded bytes, which must have no further reader. */
+  free(): void {
+    freeChunk(this.#writer.chunk);
   }
 }
 

@@ -508,6 +508,8 @@ export class Forwarder {
       this.#onCommitted(reply.baseOffset + batch.records.finish().recordCount);
       this.#context.isrRevision = Math.max(this.#context.isrRevision, reply.isrRevision ?? 0);
       this.#complete(batch, { baseOffset: reply.baseOffset });
+      // If this node is the leader, an unanswered earlier attempt may still read the bytes.
+      if (batch.possibleAppends === 1) batch.records.free();
     }
     this.#sendSoon();
   }

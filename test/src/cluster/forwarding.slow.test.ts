@@ -5,7 +5,7 @@ import { QUEUED_BYTES_MAX } from '../../../src/cluster/forwarding/limits.ts';
 import { METHOD } from '../../../src/cluster/forwarding/messages.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { delay } from '../../../storage/base/timeout.ts';
-import { DetachedBatch } from '../../../storage/write/detached-batch.ts';
+import { DetachedBatch, type EncodedBatch } from '../../../storage/write/detached-batch.ts';
 import { FlushLinger } from '../../../storage/write/flush-linger.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { KafkaSocket } from '../../helpers/kafka-socket.ts';
@@ -213,6 +213,20 @@ describe('forwarding', () => {
     const results = await Promise.all(values.map((value) => write(topic, value)));
     expect(results).toEqual(values.map((_, baseOffset) => ({ baseOffset })));
     await expectLog(topic, values);
+  });
+
+  it.each([
+    { outcome: 'frees', faults: [], isFreed: true },
+    { outcome: 'keeps, for an unanswered attempt,', faults: [async () => LOST], isFreed: false },
+  ])('$outcome the buffer of a large batch once it is committed', async ({ faults, isFreed }) => {
+    const topic = await createTopic();
+    const value = 'x'.repeat(64_000);
+    const finish = vi.spyOn(DetachedBatch.prototype, 'finish');
+    interceptForwards(...faults);
+    expect(await write(topic, value)).toEqual({ baseOffset: 0 });
+    const { bytes } = finish.mock.results[0]!.value as EncodedBatch;
+    expect(bytes.length === 0).toBe(isFreed);
+    await expectLog(topic, [value]);
   });
 
   it('does not take a batch for a duplicate of one whose outcome was unknown', async () => {
