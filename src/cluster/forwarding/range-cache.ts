@@ -2,6 +2,7 @@
 // delivery, and would otherwise each fetch them again.
 import type { Clock, ReadOptions, RecordRange, Timer, Visibility } from '../../../protocols/port/index.ts';
 import { assert } from '../../../storage/base/assert.ts';
+import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
 import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
 import { BatchCursor } from '../../../storage/index.ts';
 import type { LeaderRoute } from './leader-route.ts';
@@ -14,6 +15,8 @@ interface CachedRange extends LruNode<CachedRange> {
   readonly upTo: Visibility;
   readonly range: RecordRange;
   readonly expiresAtMs: number;
+  /** The unreleased slices of the range, plus one while it is cached. */
+  userCount: number;
 }
 
 export class RangeCache {
@@ -35,7 +38,17 @@ export class RangeCache {
     // The received bytes can be a small part of a socket's buffer.
     const range = { ...received, bytes: Buffer.from(received.bytes) };
     const expiresAtMs = this.#clock.monotonic() + CACHED_RANGE_AGE_MAX_MS;
-    const cached = { key, leaderEpoch, offset, upTo, range, expiresAtMs, older: undefined, newer: undefined };
+    const cached = {
+      key,
+      leaderEpoch,
+      offset,
+      upTo,
+      range,
+      expiresAtMs,
+      userCount: 1,
+      older: undefined,
+      newer: undefined,
+    };
     const ranges = this.#byPartition.get(key) ?? [];
     ranges.push(cached);
     this.#byPartition.set(key, ranges);
@@ -50,9 +63,9 @@ export class RangeCache {
     const cached = this.#byPartition
       .get(key)
       ?.findLast((entry) => offset < entry.range.nextOffset && offset >= entry.offset && entry.upTo === upTo);
-    return cached?.leaderEpoch === leaderEpoch && offset >= handle.logStartOffset
-      ? slice(cached.range, options)
-      : undefined;
+    if (cached?.leaderEpoch !== leaderEpoch || offset < handle.logStartOffset) return undefined;
+    const range = slice(cached.range, options);
+    return range && { ...range, release: lease(cached) };
   }
 
   close(): void {
@@ -79,8 +92,23 @@ export class RangeCache {
       if (ranges.length === 0) this.#byPartition.delete(oldest.key);
       this.#all.remove(oldest);
       this.#bytes -= oldest.range.end + BATCH_OVERHEAD_BYTES;
+      removeUser(oldest);
     }
   }
+}
+
+/** Returns an idempotent function that ends the lease. */
+function lease(cached: CachedRange): () => void {
+  let isReleased = false;
+  cached.userCount++;
+  return () => {
+    if (!isReleased) removeUser(cached);
+    isReleased = true;
+  };
+}
+
+function removeUser(cached: CachedRange): void {
+  if (--cached.userCount === 0 && isWorthFreeing(cached.range.bytes)) freeBuffer(cached.range.bytes);
 }
 
 /** Selects whole batches from the one that contains the offset, as a log does. */
