@@ -37,7 +37,14 @@ export function headerOf({ headers, attributes }: SinkRecord, name: string): Buf
 
 /** @param level counted from 1 */
 export function levelOf({ mqttTopic }: SinkRecord, level: number): string | null {
-  return mqttTopic?.split('/')[level - 1] ?? null;
+  if (mqttTopic === undefined) return null;
+  let start = 0;
+  for (let count = 1; count < level; count++) {
+    start = mqttTopic.indexOf('/', start) + 1;
+    if (start === 0) return null;
+  }
+  const end = mqttTopic.indexOf('/', start);
+  return mqttTopic.slice(start, end < 0 ? undefined : end);
 }
 
 /**

@@ -192,6 +192,14 @@ it.each([
   expect(columns[0].meta_data.statistics).toMatchObject({ null_count: 0n, max_value: max });
 });
 
+it.each(['a', 'a/b/c', '/a//', '/'])('splits the topic %s into levels', async (mqttTopic) => {
+  const columns = [1, 2, 3, 4, 5].map((level) => ({ name: `l${level}`, from: `level.${level}` }));
+  const [row] = await encode({ columns }, sinkRecord(0, '1', { mqttTopic }));
+  expect(columns.map(({ name }) => row[name])).toEqual(
+    columns.map((_, at) => mqttTopic.split('/')[at] ?? null),
+  );
+});
+
 it('reads a time without a zone in time_zone', async () => {
   const time = await cell('timestamp', '"2027-01-08 10:00"', { time_zone: 'Asia/Tokyo' });
   expect(time).toEqual(new Date('2027-01-08T01:00:00Z'));

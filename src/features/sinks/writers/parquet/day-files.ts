@@ -67,7 +67,8 @@ export class DayFiles {
       (rowsByDay.get(day) ?? rowsByDay.getOrInsert(day, [])).push(row);
       rowCount++;
       for (const cell of row)
-        rowBytes += CELL_BYTES + (typeof cell === 'string' || cell instanceof Uint8Array ? cell.length : 0);
+        rowBytes +=
+          CELL_BYTES + (typeof cell === 'string' || typeof cell === 'object' ? (cell?.length ?? 0) : 0);
       if (rowBytes > EXPANSION_BYTES_MAX + 4 * byteLength || rowsByDay.size * row.length > CHUNKS_MAX)
         throw tooLarge();
     };

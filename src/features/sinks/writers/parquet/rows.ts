@@ -47,6 +47,12 @@ class Document {
     this.root = JSON.parse(text);
   }
 
+  /** Whether a number in {@link root} may have lost digits. */
+  get hasLongNumber(): boolean {
+    this.#hasLongNumber ??= LONG_NUMBER.test(this.#text);
+    return this.#hasLongNumber;
+  }
+
   /**
    * A string's content, or the JSON text of any other field, with every digit. Null if the field is null or missing.
    * @param keepsSpelling whether the text itself is stored
@@ -54,9 +60,8 @@ class Document {
   textAt(path: readonly string[], field: unknown, keepsSpelling: boolean): string | null {
     if (field === undefined || field === null) return null;
     if (typeof field === 'string') return field;
-    this.#hasLongNumber ??= LONG_NUMBER.test(this.#text);
     if (keepsSpelling) this.#hasRespelledNumber ??= RESPELLED_NUMBER.test(this.#text);
-    const needsSource = this.#hasLongNumber || (keepsSpelling && this.#hasRespelledNumber);
+    const needsSource = this.hasLongNumber || (keepsSpelling && this.#hasRespelledNumber);
     if (!needsSource || typeof field === 'boolean') return JSON.stringify(field);
     this.#exactRoot ??= JSON.parse(this.#text, (_name, value, context?: { source: string }) =>
       typeof value === 'number' ? rawJSON(context!.source) : value,
@@ -196,6 +201,9 @@ export class Rows {
         }
         const document = this.#document(record, from.part);
         const field = fieldOf(document?.root, path);
+        if (type === 'boolean' && typeof field === 'boolean') return field;
+        if (type === 'int64' && Number.isSafeInteger(field) && !document!.hasLongNumber)
+          return BigInt(field as number);
         // Neither an integer that has lost digits, nor an overflow or underflow.
         if (
           type === 'double' &&
