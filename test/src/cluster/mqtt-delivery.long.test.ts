@@ -160,7 +160,8 @@ describe('MQTT delivery in a cluster', () => {
     await createTopic('offline', [5]);
     const publisher = await connect(1);
     // Messages of the last seconds could have followed the SUBACK, as far as the subscriber's node can tell.
-    const earlier = vi.spyOn(cluster.clock, 'now').mockImplementation(() => Date.now() - 60_000);
+    // The hub would correct a step of a minute as a wrong clock.
+    const earlier = vi.spyOn(cluster.clock, 'now').mockImplementation(() => Date.now() - 30_000);
     await publisher.publish('offline/a', 'old');
     await publisher.publish('offline/a', 'kept', true);
     earlier.mockRestore();
