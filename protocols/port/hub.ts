@@ -46,6 +46,8 @@ export interface LastRestore {
   readonly timeMs: number;
   /** That of the restore before. Absent if there was none, or if release 0.11.0 ran this one. */
   readonly previousTimeMs?: number;
+  /** The first offset of the oldest transaction that was open in the backup, by `<topic ID>/<partition>`. */
+  readonly openTransactions?: Readonly<Record<string, number>>;
   /** The restored log ends, by topic ID and partition. Internal topics are omitted. */
   readonly endOffsets: ReadonlyMap<string, readonly number[]>;
   /** Likewise, the offsets of the first records after the restore. */

@@ -73,11 +73,14 @@ export async function restoreInto(
   try {
     const { description, logDirectories } = await writeLogs(target);
     const createdAtMs = Date.parse(description.createdAt);
-    const rates = await verifyLogs(target, logDirectories, createdAtMs, options);
+    const { rates, openOffsets } = await verifyLogs(target, logDirectories, createdAtMs, options);
     const userTopics = userTopicIds(description);
     const ageMs = Date.now() - createdAtMs;
-    const gaps = await target.endLogs((topic, directory) => {
+    const openTransactions: Record<string, number> = {};
+    const gaps = await target.endLogs((topic, directory, partition) => {
       if (!userTopics.has(topic)) return 0;
+      const openOffset = openOffsets.get(directory);
+      if (openOffset !== undefined) openTransactions[`${userTopics.get(topic)}/${partition}`] = openOffset;
       const count = options.skippedOffsets ?? defaultSkip(rates.get(directory) ?? 0, ageMs);
       options.onSkipped?.(count);
       return count;
@@ -89,6 +92,7 @@ export async function restoreInto(
       target.metaDirectory,
       { ...description, metadata: logins.metadata },
       gaps,
+      openTransactions,
       options.acceptsShorterRetention,
     );
     if (options.isTrial) await target.markAsTrial();
@@ -112,14 +116,14 @@ export async function restoreInto(
   }
 }
 
-/** Returns each log's records per second before `createdAtMs`, by directory. */
+/** Returns each log's records per second before `createdAtMs`, and the start of its oldest open transaction, by directory. */
 async function verifyLogs(
   target: RestoreTarget,
   directories: Iterable<string>,
   createdAtMs: number,
   options: RestoreOptions,
-): Promise<Map<string, number>> {
-  const rates = new Map<string, number>();
+): Promise<Record<'rates' | 'openOffsets', Map<string, number>>> {
+  const [rates, openOffsets] = [new Map<string, number>(), new Map<string, number>()];
   const totals = emptyInspectionTotals();
   const onRead = (bytes: number) => options.onVerifying?.(bytes);
   for (const directory of directories) {
@@ -137,6 +141,7 @@ async function verifyLogs(
         compacts: true,
         onRead,
         onRecords: (range, timeMs) => rate.addBatch(range, timeMs),
+        onOpenTransaction: (offset) => openOffsets.set(directory, offset),
         onGap: (range) => {
           target.addGap(directory, range);
           rate.addGap(range);
@@ -148,5 +153,5 @@ async function verifyLogs(
     if (firstError !== undefined) options.onCorruptLog(firstError);
     rates.set(directory, rate.perSecond(createdAtMs));
   }
-  return rates;
+  return { rates, openOffsets };
 }

@@ -40,6 +40,7 @@ export async function writeRestoredMetadata(
   directory: string,
   description: BackupDescription,
   gaps: ReadonlyMap<string, readonly (OffsetRange | undefined)[]>,
+  openTransactions: Readonly<Record<string, number>>,
   acceptsShorterRetention = false,
 ): Promise<void> {
   const { metadata } = description;
@@ -72,6 +73,7 @@ export async function writeRestoredMetadata(
       previousSkipped,
       timeMs,
       ...(previous && { previousTimeMs: previous.timeMs }),
+      ...(Object.keys(openTransactions).length > 0 && { openTransactions }),
       endOffsets: offsetsAt('offset'),
       nextOffsets: offsetsAt('endOffset'),
     });

@@ -118,14 +118,14 @@ export class RestoreTarget {
    * @param skippedOffsets returns the number of offsets that the log's next record leaves out
    */
   async endLogs(
-    skippedOffsets: (topic: string, logDirectory: string) => number,
+    skippedOffsets: (topic: string, logDirectory: string, partition: number) => number,
   ): Promise<Map<string, OffsetRange[]>> {
     const ends = new Map<string, OffsetRange[]>();
     for (const { topic, partition, path } of this.#manifests) {
       const manifest = asFields(await readJsonFile(nodeFileSystem, path)) ?? {};
       const { highWatermark: endOffset, usedEndOffset = endOffset } = manifest;
       if (!isOffset(endOffset) || !isOffset(usedEndOffset)) continue;
-      const skipped = skippedOffsets(topic, dirname(path));
+      const skipped = skippedOffsets(topic, dirname(path), partition);
       const gaps = this.#gaps.get(dirname(path));
       const ended = {
         ...manifest,

@@ -29,6 +29,11 @@ export class TransactionCheck {
     this.#startOffset = offset;
   }
 
+  /** The first offset of the oldest transaction that has no marker yet. */
+  get openOffset(): number | undefined {
+    return this.#openTransactions.values().next().value;
+  }
+
   onBatch(path: string, batch: CheckedBatch): void {
     const { producerId, baseOffset, isControl, isTransactional } = batch;
     if (isControl) {

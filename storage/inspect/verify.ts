@@ -50,6 +50,8 @@ interface VerifyLogOptions {
   readonly onGap?: (range: OffsetRange) => void;
   /** Reports each batch with records, and when it arrived. */
   readonly onRecords?: (range: OffsetRange, timeMs: number) => void;
+  /** Reports the first offset of the oldest transaction that is open at the log's end. */
+  readonly onOpenTransaction?: (offset: number) => void;
   /** Reports the cumulative segment bytes read, including those already in `totals`. */
   readonly onRead?: (bytes: number) => void;
 }
@@ -127,6 +129,8 @@ class LogCheck {
     const hasAllBatches = !this.#wasCompacted && !bounds.isCorrupt && !manifest?.gaps?.length;
     this.#snapshot?.finish(startOffset, endOffset, hasAllBatches);
     this.#transactions.finish(hasAllBatches);
+    const { openOffset } = this.#transactions;
+    if (openOffset !== undefined) this.#options.onOpenTransaction?.(openOffset);
     if (index !== undefined) {
       const baseOffsets = new Set(files.map(({ baseOffset }) => baseOffset));
       await checkOrphanedRows(index, directory, baseOffsets, findings);

@@ -7,6 +7,7 @@ import { captureCommand } from '../src/cli/run-command.ts';
 import { publish } from '../src/features/sinks/sink-hub.ts';
 import { startHub, type TestHub } from './hub.ts';
 import { temporaryDirectory } from './hub-process.ts';
+import { kafkajsOn } from './kafka-clients.ts';
 import { eventually } from './wait.ts';
 
 export interface RestoreTarget {
@@ -77,6 +78,19 @@ export class Hubs {
     });
   }
 
+  /** Commits a transaction with the number, and runs `whileOpen` before that. */
+  async transact(n: number, whileOpen = async () => {}): Promise<void> {
+    const producer = kafkajsOn(this.#hub!.kafkaPort).producer({ transactionalId: 'a', idempotent: true });
+    await producer.connect();
+    const transaction = await producer.transaction();
+    await transaction.send({ topic: 'plant', messages: [{ value: JSON.stringify({ n }) }] });
+    await whileOpen();
+    await transaction.commit();
+    await producer.disconnect();
+    const partition = this.#hub!.broker.hub.topics.partition('plant', 0)!;
+    await eventually(() => equal(partition.lastStableOffset, partition.highWatermark));
+  }
+
   async run(line: string): Promise<void> {
     const { exitCode, err } = await this.#capture(line);
     equal(exitCode, 0, err);
@@ -132,10 +146,36 @@ const newerBackup = (option: string) => async (hubs: Hubs) => {
   await hubs.expectValues(range(1, 13));
 };
 
+/** The first copy aborts a transaction that is committed in the newer backup. */
+const openTransaction = (mode?: 'absent') => async (hubs: Hubs) => {
+  await hubs.write(1);
+  await hubs.start('original', mode);
+  await hubs.transact(2, () => hubs.backUp('older'));
+  if (mode === undefined) await hubs.write();
+  await hubs.backUp('newer');
+  for (const [name, next] of [
+    ['first', 3],
+    ['second', 4],
+  ] as const) {
+    await hubs.restore('older', name);
+    await hubs.transact(next);
+    await hubs.write();
+  }
+  await hubs.restore('newer', 'third');
+  if (mode === 'absent') {
+    await hubs.expectRefusal(/offsets 1 to 1 of plant-0 may have been written/);
+    await hubs.run('sinks reset out --to shift:0');
+  }
+  await hubs.write(5);
+  await hubs.expectValues(range(1, 5));
+};
+
 /** Each starts with the running hub `original`, and an empty target. */
 export const RESTORE_SCENARIOS: Record<string, (hubs: Hubs) => Promise<void>> = {
   'writes each record once if newer backups are restored after an older one': newerBackup(''),
   'writes each record once if those restores skip no offsets': newerBackup('--skip-offsets 0'),
+  'does not repeat a transaction that was open in an older backup': openTransaction(),
+  'refuses to skip such a transaction if the original has not written it': openTransaction('absent'),
 
   async 'writes each record once if backups of the original and of its copies alternate'(hubs) {
     await hubs.write(1);

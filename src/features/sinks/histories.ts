@@ -15,6 +15,8 @@ export interface History extends HistoryId {
   readonly parent?: HistoryId & {
     /** Both histories have the same records below this offset. */
     readonly sharedEnd: number;
+    /** The start of the oldest transaction that was open there. Each history ends it on its own. */
+    readonly openOffset?: number | undefined;
     /** Set if they may share more. */
     readonly isLowerBound?: true;
   };
@@ -24,7 +26,9 @@ export function ownHistory(restore: LastRestore | undefined, source: SourceParti
   if (restore === undefined) return { skipped: 0 };
   const { skipped, timeMs, previousSkipped, previousTimeMs, endOffsets } = restore;
   const sharedEnd = endOffsets.get(source.topicId)?.[source.partition] ?? 0;
-  return { skipped, timeMs, parent: { skipped: previousSkipped, timeMs: previousTimeMs, sharedEnd } };
+  const openOffset = restore.openTransactions?.[`${source.topicId}/${source.partition}`];
+  const parent = { skipped: previousSkipped, timeMs: previousTimeMs, sharedEnd, openOffset };
+  return { skipped, timeMs, parent };
 }
 
 export function isSameHistory(a: HistoryId, b: HistoryId): boolean {
@@ -39,22 +43,36 @@ export function sharedEnd(
   bound: 'min' | 'max',
 ): number {
   if (isSameHistory(other, own)) return Number.POSITIVE_INFINITY;
-  const [ours, theirs] = [own, other].map((history) => ancestry(history, [...others, own], bound));
-  for (const [ancestor, end] of ours!)
-    if (theirs!.has(ancestor)) return Math.min(end, theirs!.get(ancestor)!);
+  const all = [...others, own];
+  const [ours, theirs] = [own, other].map((history) => ancestry(history, all, bound));
+  for (const [ancestor, end] of ours!) {
+    const theirEnd = theirs!.get(ancestor);
+    if (theirEnd === undefined) continue;
+    if (end <= theirEnd) return end;
+    // `other` may have aborted a transaction whose commit is among the records that only `own` has.
+    return bound === 'min' ? ancestry(other, all, 'stable').get(ancestor)! : theirEnd;
+  }
   // A link is unknown.
   return bound === 'min' ? 0 : Math.min(...ours!.values(), ...theirs!.values());
 }
 
-/** The history and its ancestors, nearest first, each with the offset below which it has the history's records. */
-function ancestry(history: History, all: readonly History[], bound: 'min' | 'max'): Map<History, number> {
+/**
+ * The history and its ancestors, nearest first, each with the offset below which it has the history's records.
+ * @param bound `stable` is like `min`, but also ends before open transactions
+ */
+function ancestry(
+  history: History,
+  all: readonly History[],
+  bound: 'min' | 'max' | 'stable',
+): Map<History, number> {
   const ends = new Map<History, number>();
   let end = Number.POSITIVE_INFINITY;
   for (let next: History | undefined = history; next !== undefined && !ends.has(next);) {
     ends.set(next, end);
     const parent: History['parent'] = next.parent;
-    if (parent !== undefined && (bound === 'min' || !parent.isLowerBound))
+    if (parent !== undefined && (bound !== 'max' || !parent.isLowerBound))
       end = Math.min(end, parent.sharedEnd);
+    if (bound === 'stable') end = Math.min(end, parent?.openOffset ?? end);
     next = parent && all.findLast((each) => isSameHistory(each, parent));
   }
   return ends;
