@@ -83,8 +83,33 @@ const oldCursors = withHubs(
   },
 );
 
+const afterGoingBack = withHubs(
+  'keeps the offset if release 0.11.0 has restored the hub after this release did',
+  async (hubs, server) => {
+    await hubs.write(1);
+    await hubs.backUp('backup');
+    await hubs.restore('backup', 'copy');
+    await hubs.write(2);
+    await hubs.backUp('of-copy');
+    const [details] = await server.query(
+      `SELECT writer, topic FROM polylog_sink_cursors WHERE topic <> 'plant'`,
+    );
+    await hubs.restore('of-copy', 'copy-of-copy');
+    await hubs.write(3);
+    // That release leaves the second row as it is.
+    await server.query(
+      `UPDATE polylog_sink_cursors SET writer = $1, topic = $2 WHERE topic <> 'plant'`,
+      details,
+    );
+    await hubs.start('copy-of-copy');
+    await hubs.write(4);
+    await hubs.expectValues([1, 2, 3, 4]);
+  },
+);
+
 export const restoreCases = [
   runningClients,
   oldCursors,
+  afterGoingBack,
   ...Object.entries(RESTORE_SCENARIOS).map(([name, run]) => withHubs(name, run)),
 ];

@@ -46,7 +46,7 @@ export function commitStatements(
   const isOwner = `EXISTS (SELECT FROM ${tables.cursors} WHERE ${IS_OWN_CURSOR} FOR UPDATE)`;
   const text = `INSERT INTO ${tables.cursors} (sink, topic_id, partition, writer, topic)
     SELECT $1::text, $2::text || '${DETAILS_SUFFIX}', $3::integer, $4::uuid, $6 WHERE ${isOwner}
-    ON CONFLICT (sink, topic_id, partition) DO UPDATE SET topic = excluded.topic`;
+    ON CONFLICT (sink, topic_id, partition) DO UPDATE SET topic = excluded.topic, writer = excluded.writer`;
   const setDetails = details === undefined ? [] : [{ text, values: [...cursor, details], awaitsNext: true }];
   if (records.length === 0) return [...setDetails, { text: move, values }];
   const insert = insertStatement(tables, source, records, values, 'EXISTS (SELECT FROM moved)');

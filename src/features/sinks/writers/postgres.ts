@@ -23,7 +23,7 @@ import {
 import { ConnectionPool } from './connection-pool.ts';
 import { PostgresConnection } from './postgres-connection.ts';
 import { isRefusal, toOutage, toRejection } from './postgres-errors.ts';
-import { detailsOf, selectPosition, toPosition } from './postgres-positions.ts';
+import { detailsOf, fenceWriters, selectPosition, toPosition } from './postgres-positions.ts';
 import {
   checkStatements,
   commitStatements,
@@ -73,8 +73,8 @@ export class PostgresWriter implements SinkWriter {
     const [sink, token] = [this.#context.sink.name, randomUUID()];
     const claim = (stored: Position) => claimPosition(stored, this.#context, source, cursor);
     // A hub that is refused must not fence the one that writes.
-    claim((await this.#readPosition(source, undefined, signal)).position);
-    let { position, details } = await this.#readPosition(source, token, signal);
+    claim((await this.#readPosition(source, cursor, undefined, signal)).position);
+    let { position, details } = await this.#readPosition(source, cursor, token, signal);
     const commit = async (records: readonly SinkRecord[], next: Position, signal: AbortSignal) => {
       const nextDetails = detailsOf(next);
       const move = {
@@ -214,18 +214,13 @@ export class PostgresWriter implements SinkWriter {
   }
 
   /** @param token if given, it first fences all earlier writers */
-  #readPosition(source: SourcePartition, token: string | undefined, signal: AbortSignal) {
+  #readPosition(source: SourcePartition, cursor: Cursor, token: string | undefined, signal: AbortSignal) {
     const sink = this.#context.sink.name;
     return this.#use(signal, async (connection) => {
       const { cursors } = await this.#tables(connection);
-      const statements = [selectPosition(cursors, sink, source)];
-      if (token !== undefined)
-        statements.unshift({
-          text: `INSERT INTO ${cursors} (sink, topic_id, partition, writer, topic) VALUES ($1, $2, $3, $4, $5)
-            ON CONFLICT (sink, topic_id, partition) DO UPDATE SET writer = excluded.writer`,
-          values: [sink, source.topicId, String(source.partition), token, source.topic],
-        });
-      return toPosition((await connection.transact(statements)).at(-1)!);
+      const fence = token === undefined ? [] : fenceWriters(cursors, sink, source, token);
+      const results = await connection.transact([...fence, selectPosition(cursors, sink, source)]);
+      return toPosition(results.at(-1)!, cursor);
     });
   }
 
