@@ -44,16 +44,26 @@ export function sharedEnd(
 ): number {
   if (isSameHistory(other, own)) return Number.POSITIVE_INFINITY;
   const all = [...others, own];
-  const [ours, theirs] = [own, other].map((history) => ancestry(history, all, bound));
-  for (const [ancestor, end] of ours!) {
-    const theirEnd = theirs!.get(ancestor);
-    if (theirEnd === undefined) continue;
-    if (end <= theirEnd) return end;
+  const [ours, theirs] = [ancestry(own, all, bound), ancestry(other, all, bound)];
+  const common = ours.keys().find((ancestor) => theirs.has(ancestor));
+  const [ourEnd = 0, theirEnd = 0] = common === undefined ? [] : [ours.get(common), theirs.get(common)];
+  if (bound === 'min')
     // `other` may have aborted a transaction whose commit is among the records that only `own` has.
-    return bound === 'min' ? ancestry(other, all, 'stable').get(ancestor)! : theirEnd;
-  }
-  // A link is unknown.
-  return bound === 'min' ? 0 : Math.min(...ours!.values(), ...theirs!.values());
+    return ourEnd > theirEnd ? ancestry(other, all, 'stable').get(common!)! : ourEnd;
+  // An unknown link can hide a nearer common ancestor.
+  const branch = (ends: Map<History, number>) =>
+    [...ends].filter(([each]) => !ours.has(each) || !theirs.has(each));
+  const hidden = branch(ours).flatMap(([a, aEnd]) =>
+    branch(theirs).map(([b, bEnd]) => (mayDescend(a, b) || mayDescend(b, a) ? Math.min(aEnd, bEnd) : 0)),
+  );
+  return Math.max(Math.min(ourEnd, theirEnd), ...hidden);
+}
+
+/** Whether the unknown ancestors of `history` may include `other`, or one of its unknown ancestors. */
+function mayDescend(history: History, other: History): boolean {
+  const isUnlinked = ({ skipped, parent }: History) =>
+    skipped > 0 && (!parent || parent.isLowerBound === true);
+  return isUnlinked(history) && (other.skipped < history.skipped || isUnlinked(other));
 }
 
 /**

@@ -93,12 +93,16 @@ export function convertPosition(
     writers.unshift({ skipped: parent.skipped, timeMs: parent.timeMs, ...link, ...NO_POSITION });
   }
   const others = writers.filter((writer) => !isSameHistory(writer, own));
-  const progressAt = (bound: 'min' | 'max') =>
-    writers.reduce<Progress>(
-      (sum, writer) => addProgress(sum, writer, sharedEnd(own, writer, others, bound)),
-      NO_POSITION,
-    );
-  const converted = progressAt('min');
+  let converted: Progress = NO_POSITION;
+  let offsetMax = 0;
+  for (const writer of writers) {
+    const { offset } = writer;
+    if (offset === null) continue;
+    const [end, endMax] = [sharedEnd(own, writer, others, 'min'), sharedEnd(own, writer, others, 'max')];
+    converted = addProgress(converted, { ...writer, offset }, end);
+    // Only a reset among the records that are surely shared lowers the bound.
+    offsetMax = offset < end ? offset : Math.max(offsetMax, Math.min(offset, endMax));
+  }
   const { forgottenEnd } = converted.resent;
   return {
     position: {
@@ -108,13 +112,12 @@ export function convertPosition(
       former: others,
     },
     wasReplaced: !isOwn && others.length < writers.length && stored.offset !== null,
-    offsetMax: progressAt('max').offset ?? 0,
+    offsetMax,
   };
 }
 
 /** Adds the progress of the next writer, whose records below `end` are also this hub's. */
-function addProgress(sum: Progress, writer: Progress, end: number): Progress {
-  if (writer.offset === null) return sum;
+function addProgress(sum: Progress, writer: Progress & { offset: number }, end: number): Progress {
   // A writer continues where the earlier ones ended, so it is behind them only after a reset.
   const offset = writer.offset < end ? writer.offset : Math.max(sum.offset ?? 0, end);
   const writtenEnd = Math.max(sum.writtenEnd, Math.min(writer.writtenEnd, end));

@@ -97,6 +97,16 @@ it('distinguishes two restores of the same second', () => {
   expect(claim(second, ofFirst, { offset: 0, restore: 7 }).offset).toBe(5);
 });
 
+it('refuses to guess if a writer may be the unknown parent of a hub that never reached the target', () => {
+  const stored = movePosition(claim(NO_POSITION, restoreOf(5, 0, 0)), 4);
+  expect(() => claim(stored, restoreOf(15, 10, 2))).toThrow(/offsets 0 to 1 .* may have been written/);
+});
+
+it("refuses to guess even if a later writer, which may be unrelated, is behind the original's progress", () => {
+  const copy = movePosition(claim(movePosition(NO_POSITION, 6), restoreOf(9, 0, 0)), 3);
+  expect(() => claim(copy, restoreOf(21, 16, 8), { offset: 3 })).toThrow(/offsets 3 to 5 .* may have been/);
+});
+
 it('continues a replay that a reset began', () => {
   const copy = claim(movePosition(NO_POSITION, 20, { resent: [4] }), restoreOf(7, 0, 10));
   const replaying = movePosition(movePosition(copy, 0), 6);
