@@ -10,6 +10,7 @@
 
 import assert from 'node:assert/strict';
 import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
+import { thread } from '../../../storage/base/scheduler.ts';
 import { PRODUCER_QUOTAS } from '../../access/quota-wait.ts';
 import type {
   Acks,
@@ -106,6 +107,8 @@ const UNCHECKED_BYTES_MAX = 128 * 1024;
  * copy does not pay for librdkafka's default of 10,000, but 1 MiB can hold 100,000, and more if it is compressed.
  */
 const DRAFT_RECORDS_MIN = 32_768;
+/** Applies while other clients send small requests. Until V8 has compiled the decoder, this many take 10 ms too. */
+const BUSY_DRAFT_RECORDS_MIN = 4096;
 const UNCONFIRMED: AppendRejected = { refused: 'not-leader', message: 'This node may have been deposed.' };
 
 type PartitionData = ProduceRequest['topicData'][number]['partitionData'][number];
@@ -433,7 +436,8 @@ function appendValidated(checkedItem: CheckedItem, recordBytes: Buffer): Promise
 function decodeAndAppend(checkedItem: CheckedItem, recordBytes: Buffer): Promise<void> | undefined {
   const { state, destination, batch } = checkedItem;
   const usesDraft =
-    batch.recordCount >= DRAFT_RECORDS_MIN &&
+    batch.recordCount >= BUSY_DRAFT_RECORDS_MIN &&
+    (batch.recordCount >= DRAFT_RECORDS_MIN || thread.scheduler.hasRecentRequest) &&
     destination === ORDINARY &&
     estimateStoredBytes(batch, recordBytes) + recordBytes.length <= state.call.resources.room();
   return usesDraft ? draftAndAppend(checkedItem, recordBytes) : verifyAndAppend(checkedItem, recordBytes);

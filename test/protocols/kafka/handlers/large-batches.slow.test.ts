@@ -1,6 +1,7 @@
 // A batch of many records is decoded in slices, and appended at once.
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
+import { thread } from '../../../../storage/base/scheduler.ts';
 import { QUIET_BUDGET_MS } from '../../../../storage/base/work-scheduler.ts';
 import { BatchWriter } from '../../../../storage/write/batch-writer.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
@@ -83,6 +84,14 @@ it('appends a batch of 10,000 records without a draft', async () => {
   const { partition, produce, decoded } = await open();
   await produce(recordBatch(RECORDS.slice(0, 10_000)));
   expect([partition.logEndOffset, decoded()]).toEqual([10_000, 0]);
+});
+
+it('decodes a batch of 10,000 records in slices while other clients are active', async () => {
+  const { partition, produce, decoded } = await open();
+  thread.scheduler.noteSmallRequest(Number.POSITIVE_INFINITY);
+  const most = await mostPerTurn(decoded, () => produce(recordBatch(RECORDS.slice(0, 10_000))));
+  expect([partition.logEndOffset, decoded()]).toEqual([10_000, 10_000]);
+  expect(most).toBeLessThanOrEqual(2500);
 });
 
 it('copies the draft again after it has waited for a redirect', async () => {
