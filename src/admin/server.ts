@@ -6,7 +6,7 @@ import type { ZodTypeProvider } from 'fastify-type-provider-zod';
 import { anonymousPrincipal } from '../../protocols/access/principals.ts';
 import type { Peer } from '../../protocols/net/listener.ts';
 import type { Logger } from '../../protocols/port/index.ts';
-import { freeBuffer, isWorthFreeing } from '../../storage/base/free-buffer.ts';
+import { freeIfLarge } from '../../storage/base/free-buffer.ts';
 import type { ListenerConfig } from '../config/broker-config.ts';
 import type { SeriesEngine } from '../series/engine.ts';
 import { HttpAuthenticator } from './auth/authenticator.ts';
@@ -333,7 +333,7 @@ function addBodyParsers(server: HttpServer): void {
       text = decodeBody(body);
       const values = requireJsonWithinLimits(text, 'body');
       memoryOf(request).hold('body', 2 * body.length + values * JSON_VALUE_BYTES);
-      if (isWorthFreeing(body)) freeBuffer(body);
+      freeIfLarge(body);
     } catch (error) {
       return done(error as AdminError);
     }

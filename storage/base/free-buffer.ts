@@ -26,3 +26,8 @@ export function freeWhenWritten(
     onWritten?.(error);
   };
 }
+
+/** Frees a buffer that has no further reader, unless it is cheaper to leave to the garbage collector. */
+export function freeIfLarge(bytes: Buffer): void {
+  if (isWorthFreeing(bytes)) freeBuffer(bytes);
+}

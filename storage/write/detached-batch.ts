@@ -1,5 +1,5 @@
 // Batches in the storage format that belong to no log yet, for sending to a partition's leader. Offsets start at 0.
-import { freeBuffer, isWorthFreeing } from '../base/free-buffer.ts';
+import { freeIfLarge } from '../base/free-buffer.ts';
 import { Chunk } from '../cache/tail-cache.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
 import { NO_OPTIONS } from '../format/batch-frame.ts';
@@ -10,10 +10,6 @@ const INITIAL_BYTES = 1024;
 const NO_OWNER = { evict: () => {} };
 
 const allocate = (byteLength: number): Chunk => new Chunk(Buffer.allocUnsafe(byteLength), NO_OWNER);
-
-function freeChunk({ bytes }: Chunk): void {
-  if (isWorthFreeing(bytes)) freeBuffer(bytes);
-}
 
 export interface EncodedBatch {
   readonly bytes: Buffer;
@@ -66,7 +62,7 @@ export class DetachedBatch {
       throw error;
     } finally {
       writer.unstage();
-      if (writer.chunk !== chunk) freeChunk(chunk);
+      if (writer.chunk !== chunk) freeIfLarge(chunk.bytes);
     }
   }
 
@@ -94,7 +90,7 @@ export class DetachedBatch {
 
   /** Frees the encoded bytes, which must have no further reader. */
   free(): void {
-    freeChunk(this.#writer.chunk);
+    freeIfLarge(this.#writer.chunk.bytes);
   }
 }
 

@@ -9,7 +9,7 @@
 // `timeoutMs` limits the wait for other replicas. The store's watchdog fails stalled local writes.
 
 import assert from 'node:assert/strict';
-import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
+import { freeIfLarge } from '../../../storage/base/free-buffer.ts';
 import { thread } from '../../../storage/base/scheduler.ts';
 import { PRODUCER_QUOTAS } from '../../access/quota-wait.ts';
 import type {
@@ -514,7 +514,7 @@ function decompressAndAppend(checkedItem: CheckedItem): Promise<void> | undefine
       if (item.appended) lease.keepUntil(item.appended.acknowledged, recordBytes.length);
       else lease.release();
       // The codecs allocate their output. As garbage, it would cause several full collections per second.
-      if (!state.hasSharedViews && isWorthFreeing(recordBytes)) freeBuffer(recordBytes);
+      if (!state.hasSharedViews) freeIfLarge(recordBytes);
     };
     const pending = validateAndAppend(checkedItem, recordBytes);
     if (pending === undefined) keep();

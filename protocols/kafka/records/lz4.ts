@@ -10,7 +10,7 @@
 // therefore declares a size that fits the usual ratios. Measuring a block takes longer than decoding it, so that is done
 // only if the estimate is too small, or the upper bound exceeds the limit.
 
-import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
+import { freeIfLarge } from '../../../storage/base/free-buffer.ts';
 import { runLongJob } from '../../../storage/base/thread-pool.ts';
 import { Codec } from './codec.ts';
 import {
@@ -94,7 +94,7 @@ function decodeFrame(
   return LZ4.run((native) => {
     const input = fixHeader(section, frame, blockBytesMax);
     const finish = (output: Buffer): Buffer => {
-      if (input !== section && isWorthFreeing(input)) freeBuffer(input);
+      if (input !== section) freeIfLarge(input);
       return output;
     };
     return outputBytes > FAST_SYNC_OUTPUT_BYTES_MAX

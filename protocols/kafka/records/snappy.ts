@@ -2,7 +2,7 @@
 // snappy-java, "Xerial" (Java, and most others): a header of 16 bytes, then chunks of
 // `length u32 | raw block`. A raw block begins with its uncompressed length as an unsigned varint.
 
-import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
+import { freeIfLarge } from '../../../storage/base/free-buffer.ts';
 import { runLongJob } from '../../../storage/base/thread-pool.ts';
 import { Codec } from './codec.ts';
 import {
@@ -102,7 +102,7 @@ function concatOutputs(outputs: readonly (string | Buffer)[], outputBytes: numbe
   // The cast is safe, because snappy returns strings only if its `asBuffer` option is false.
   const buffers = outputs as readonly Buffer[];
   const output = buffers.length === 1 ? buffers[0]! : Buffer.concat(buffers);
-  for (const buffer of buffers) if (buffer !== output && isWorthFreeing(buffer)) freeBuffer(buffer);
+  for (const buffer of buffers) if (buffer !== output) freeIfLarge(buffer);
   if (output.length !== outputBytes) throw invalidRecord('Snappy output differs from its declared size');
   return output;
 }

@@ -4,7 +4,7 @@ import type { FastifyRequest } from 'fastify';
 import * as z from 'zod';
 import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
 import type { AccessRule, Hub, MessageNotPublished, Principal } from '../../../protocols/port/index.ts';
-import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
+import { freeIfLarge } from '../../../storage/base/free-buffer.ts';
 import { namesPrincipal } from '../../security/rules/subject-key.ts';
 import { auditDenial } from '../http/access.ts';
 import { type TextEncoding, textEncoding, textToBytes } from '../http/byte-text.ts';
@@ -171,7 +171,7 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
       });
       if (result.refused !== undefined) throw publishError(result);
       quotas.noteWrite(request.principal, '', topic.length + payload.length);
-      if (isWorthFreeing(payload)) freeBuffer(payload);
+      freeIfLarge(payload);
       const { topic: kafkaTopic, partition, offset } = result;
       return { topic: kafkaTopic, partition, offset };
     },

@@ -3,7 +3,7 @@
 import * as z from 'zod';
 import { ownerOf, resourceOwner } from '../../../protocols/access/owners.ts';
 import type { Principal, TopicView } from '../../../protocols/port/index.ts';
-import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
+import { freeIfLarge } from '../../../storage/base/free-buffer.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError, ERROR_STATUS } from '../http/errors.ts';
@@ -94,12 +94,12 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget): void {
             await nextSlice('produce', owner);
           const records = await parseRecordBody(body, isNdjson, owner);
           const bodyBytes = body.length;
-          if (isWorthFreeing(body)) freeBuffer(body);
+          freeIfLarge(body);
           if (bodyBytes > LARGE_BODY_BYTES) await nextSlice('produce', owner);
           const accepted = acceptRecords(hub, topic, records, principal);
           chargeWrite(hub.quotas, principal, bodyBytes, records.length);
           const outcomes = await appendRecords(hub, accepted);
-          for (const { value } of records) if (value !== null && isWorthFreeing(value)) freeBuffer(value);
+          for (const { value } of records) if (value !== null) freeIfLarge(value);
           const appendedCount = outcomes.filter((outcome) => 'offset' in outcome).length;
           server.counters.recordsAppended += appendedCount;
           if (appendedCount > 0) hub.quotas.noteWrite(principal, '', bodyBytes);

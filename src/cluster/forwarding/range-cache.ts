@@ -2,7 +2,7 @@
 // delivery, and would otherwise each fetch them again.
 import type { Clock, ReadOptions, RecordRange, Timer, Visibility } from '../../../protocols/port/index.ts';
 import { assert } from '../../../storage/base/assert.ts';
-import { freeBuffer, isWorthFreeing } from '../../../storage/base/free-buffer.ts';
+import { freeIfLarge } from '../../../storage/base/free-buffer.ts';
 import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
 import { BatchCursor } from '../../../storage/index.ts';
 import type { LeaderRoute } from './leader-route.ts';
@@ -108,7 +108,7 @@ function lease(cached: CachedRange): () => void {
 }
 
 function removeUser(cached: CachedRange): void {
-  if (--cached.userCount === 0 && isWorthFreeing(cached.range.bytes)) freeBuffer(cached.range.bytes);
+  if (--cached.userCount === 0) freeIfLarge(cached.range.bytes);
 }
 
 /** Selects whole batches from the one that contains the offset, as a log does. */
