@@ -9,23 +9,21 @@ import { getHeapSpaceStatistics } from 'node:v8';
 import { setV8Option } from './v8-options.ts';
 
 const MIB = 1024 * 1024;
-/** Two semi-spaces of 4 MiB, plus V8's overhead. */
-const YOUNG_GENERATION_BYTES_MAX = 9 * MIB;
+/** The young generation has two semi-spaces of 4 MiB. This includes V8's overhead. */
+const SEMI_SPACE_BYTES_MAX = 4.5 * MIB;
 /** The limit doubles with this much in the old space, which takes a few thousand devices, and this much memory. */
 const LARGE_OLD_SPACE_BYTES_MIN = 96 * MIB;
 const LARGE_MEMORY_BYTES_MIN = 768 * MIB;
-/** V8 shrinks the young generation of an idle process, after which it must be allowed to grow again. */
-const SHRINK_CHECK_INTERVAL_MS = 10_000;
 
 /** Affects the whole process, so an embedded hub must not call it. An explicit semi-space flag takes precedence. */
 export function limitYoungGeneration(memoryBytes: number): void {
   if (/semi[-_]space/.test([...process.execArgv, process.env['NODE_OPTIONS']].join(' '))) return;
   // At the larger size, V8 would allocate all objects of a site in the old generation because a burst of them survived.
   setV8Option('--no-allocation-site-pretenuring');
-  const collections = new PerformanceObserver(updateGrowthFactor);
   let isGrowing: boolean | undefined;
   updateGrowthFactor();
-  setInterval(updateGrowthFactor, SHRINK_CHECK_INTERVAL_MS).unref();
+  // Any collection can resize it. A size that V8 has shrunk must grow again at once, or large bodies would be promoted.
+  new PerformanceObserver(updateGrowthFactor).observe({ type: 'gc' });
   process.on('worker', (worker) =>
     worker.once('online', () => {
       isGrowing = undefined;
@@ -35,13 +33,14 @@ export function limitYoungGeneration(memoryBytes: number): void {
 
   function updateGrowthFactor(): void {
     const spaces = getHeapSpaceStatistics();
-    const sizeOf = (name: string) => spaces.find((space) => space.space_name === name)?.space_size ?? 0;
-    const isLarge = memoryBytes >= LARGE_MEMORY_BYTES_MIN && sizeOf('old_space') >= LARGE_OLD_SPACE_BYTES_MIN;
-    const mayDouble = 2 * sizeOf('new_space') <= (isLarge ? 2 : 1) * YOUNG_GENERATION_BYTES_MAX;
+    const young = spaces.find((space) => space.space_name === 'new_space')!;
+    const old = spaces.find((space) => space.space_name === 'old_space')!;
+    const isLarge = memoryBytes >= LARGE_MEMORY_BYTES_MIN && old.space_size >= LARGE_OLD_SPACE_BYTES_MIN;
+    // `space_size` would count only the pages that are committed at the moment.
+    const semiSpaceBytes = young.space_used_size + young.space_available_size;
+    const mayDouble = 2 * semiSpaceBytes <= (isLarge ? 2 : 1) * SEMI_SPACE_BYTES_MAX;
     if (mayDouble === isGrowing) return;
     isGrowing = mayDouble;
     setV8Option(`--semi-space-growth-factor=${isGrowing ? 2 : 1}`);
-    if (isGrowing) collections.observe({ type: 'gc' });
-    else collections.disconnect();
   }
 }
