@@ -1,7 +1,7 @@
 // The peer protocol's framing. Lengths are big-endian.
 //
 //   u32 message length | u32 payload length | message (MessagePack) | payload (raw bytes)
-import { Packr, RESERVE_START_SPACE } from 'msgpackr/pack';
+import { Packr, RESERVE_START_SPACE, RESET_BUFFER_MODE } from 'msgpackr/pack';
 
 const HEADER_BYTES = 8;
 const MIB = 1024 ** 2;
@@ -42,7 +42,11 @@ export class FrameCodec {
 
   /** The payload is referenced, not copied. @throws Error if the message would make the receiver close the connection */
   encode(message: unknown, payload: readonly Buffer[] = []): Buffer[] {
-    const head = this.#packr.pack(message, RESERVE_START_SPACE | HEADER_BYTES);
+    // msgpackr reuses its buffer in this mode. Otherwise it would fill one after another, and each would outlive the
+    // young generation. A copy does not.
+    const head = Buffer.from(
+      this.#packr.pack(message, RESET_BUFFER_MODE | RESERVE_START_SPACE | HEADER_BYTES),
+    );
     const messageBytes = head.length - HEADER_BYTES;
     if (messageBytes > CHANNEL_LIMITS.messageBytesMax)
       throw new Error(`message length ${messageBytes} exceeds ${CHANNEL_LIMITS.messageBytesMax}`);

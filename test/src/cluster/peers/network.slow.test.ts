@@ -58,6 +58,17 @@ test('a decoded message is unaffected by later input and by reuse of the chunk',
   expect([hex('aabb'), hex('ccdd')].map(decode)).toEqual([hex('aabb'), hex('ccdd')]);
 });
 
+// A buffer that several frames share would reach the old generation, where only a full collection frees it.
+test('a large encoded message has its own buffer, and is unaffected by later messages', () => {
+  const codec = new FrameCodec();
+  const messages = [1, 2, 3].map((byte) => Buffer.alloc(64_000, byte));
+  const heads = messages.map((message) => codec.encode(message)[0]!);
+  expect(heads.map((head) => head.buffer.byteLength)).toEqual(heads.map((head) => head.length));
+  codec.push(Buffer.concat(heads));
+  for (const message of messages)
+    expect(message.equals(codec.next(CHANNEL_LIMITS)!.message as Buffer)).toBe(true);
+});
+
 test('the input buffer is reused for ordinary frames and freed after a very large one', () => {
   const codec = new FrameCodec();
   const receive = (bytes: number) => {
