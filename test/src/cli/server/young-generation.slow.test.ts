@@ -6,7 +6,12 @@ import { run } from '../../../helpers/child.ts';
  * Returns the size of one semi-space after a load that makes it grow. Takes the minimum of the last samples, because
  * V8 exceeds the size briefly before a collection.
  */
-async function semiSpaceMebibytes({ memoryMiB = 2048, heapMiB = 0, flags = [] as string[], halfway = '' } = {}) {
+async function semiSpaceMebibytes({
+  memoryMiB = 2048,
+  heapMiB = 0,
+  flags = [] as string[],
+  halfway = '',
+} = {}) {
   const script = `
     import { setImmediate } from 'node:timers/promises';
     import { getHeapSpaceStatistics } from 'node:v8';
