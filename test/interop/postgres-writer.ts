@@ -2,6 +2,7 @@
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { mock } from 'node:test';
 import pg from 'pg';
 import type { SinkRecord } from '../../src/features/sinks/writer.ts';
 import { closedAddress } from '../helpers/ports.ts';
@@ -736,6 +737,36 @@ const fencing = postgresCase('fences a second writer, even during a write', (ser
   ),
 );
 
+const cursorDetails = postgresCase("builds its cursor's second row only when it changes", (server, keys) =>
+  withWriter(keys, async (writer) => {
+    const partition = await writer.open(SOURCE, neverAborted());
+    const store = (offset: number) => partition.cursor!.store(offset, neverAborted());
+    const rowVersion = () => server.query(`SELECT xmin FROM polylog_sink_cursors WHERE topic <> 'plant'`);
+    const offsets = Array.from({ length: 1000 }, (_, offset) => offset);
+    for (const offset of offsets) partition.giveUp!(offset);
+    await store(1000);
+    const version = await rowVersion();
+    const stringify = mock.method(JSON, 'stringify');
+    try {
+      for (let offset = 1000; offset < 1020; offset += 2) {
+        await write(partition, [sinkRecord(offset, '1')]);
+        await store(offset + 2);
+      }
+    } finally {
+      stringify.mock.restore();
+    }
+    equal(stringify.mock.calls.filter(({ result }) => result?.includes('"rejected"')).length, 0);
+    deepEqual(await rowVersion(), version);
+
+    const records = [sinkRecord(3, '1'), sinkRecord(700, '1')];
+    await partition.write({ records, nextOffset: 1020, isResent: true }, neverAborted());
+    await store(500);
+    await store(800);
+    const { cursor } = await writer.open(SOURCE, neverAborted());
+    deepEqual([cursor!.offset, cursor!.rejected!.offsets, cursor!.resent], [800, offsets.slice(0, 500), [3]]);
+  }),
+);
+
 const sqlAscii = postgresCase(
   'writes JSON with Unicode escapes to a SQL_ASCII database',
   async (server, keys) => {
@@ -787,4 +818,5 @@ export const postgresWriterCases: readonly InteropCase[] = [
   arrays,
   misconfiguration,
   fencing,
+  cursorDetails,
 ];

@@ -75,8 +75,12 @@ export class PostgresWriter implements SinkWriter {
     // A hub that is refused must not fence the one that writes.
     claim((await this.#readPosition(source, cursor, undefined, signal)).position);
     let { position, details } = await this.#readPosition(source, cursor, token, signal);
-    const commit = async (records: readonly SinkRecord[], next: Position, signal: AbortSignal) => {
-      const nextDetails = detailsOf(next);
+    const commit = async (
+      records: readonly SinkRecord[],
+      next: Position,
+      nextDetails: string | undefined,
+      signal: AbortSignal,
+    ) => {
       const move = {
         sink,
         token,
@@ -95,18 +99,33 @@ export class PostgresWriter implements SinkWriter {
       return outcome;
     };
     const own = claim(position);
-    if (detailsOf(own) !== details) await commit([], own, signal);
+    if (detailsOf(own) !== details) await commit([], own, detailsOf(own), signal);
+    // A move to this offset or a higher one removes nothing from the details.
+    let detailsEnd = Number.POSITIVE_INFINITY;
+    const moveTo = async (
+      offset: number,
+      records: readonly SinkRecord[],
+      { rejected = [], resent = [] }: { rejected?: number[]; resent?: number[] },
+      signal: AbortSignal,
+    ) => {
+      if (offset >= detailsEnd && rejected.length + resent.length === 0)
+        return commit(records, { ...position, offset }, details, signal);
+      const next = movePosition(position, offset, { rejected, resent });
+      const outcome = await commit(records, next, detailsOf(next), signal);
+      detailsEnd = offset;
+      return outcome;
+    };
     const rejected: number[] = [];
     return {
       cursor: {
         ...toCursor(own),
         store: async (offset, signal) =>
-          void (await commit([], movePosition(position, offset, { rejected: rejected.splice(0) }), signal)),
+          void (await moveTo(offset, [], { rejected: rejected.splice(0) }, signal)),
       },
       giveUp: (offset) => void rejected.push(offset),
       write: ({ records, nextOffset, isResent }, signal) => {
         const resent = isResent ? records.map(({ offset }) => offset) : [];
-        return commit(records.map(this.#toChange), movePosition(position, nextOffset, { resent }), signal);
+        return moveTo(nextOffset, records.map(this.#toChange), { resent }, signal);
       },
       rehearse: async (batch, signal) => {
         const records = batch.records.map(this.#toChange);
