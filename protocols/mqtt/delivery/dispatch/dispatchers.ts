@@ -354,7 +354,7 @@ export class Dispatchers {
         identifier,
         starts,
         ...(pending && { isRetainedPending: true }),
-        ...(pending?.isLast && { isLast: true }),
+        ...((pending ?? subscription).isLast && { isLast: true }),
       });
     }
     return stored;
@@ -610,8 +610,15 @@ function lowestStart(startsOfFilters: Iterable<ReadonlyMap<Dispatcher, number>>,
 /** Lists the fields because V8 gives each extended spread copy its own hidden class, which makes matching slow. */
 function createSubscription(
   subscriber: Session,
-  { filter, qos, noLocal, retainAsPublished, identifier }: Omit<SessionSubscription, 'subscriber' | 'starts'>,
+  {
+    filter,
+    qos,
+    noLocal,
+    retainAsPublished,
+    identifier,
+    isLast,
+  }: Omit<SessionSubscription, 'subscriber' | 'starts'>,
   starts = new LazyMap<LogSource, number>(),
 ): SessionSubscription {
-  return { subscriber, filter, qos, noLocal, retainAsPublished, identifier, starts };
+  return { subscriber, filter, qos, noLocal, retainAsPublished, identifier, isLast, starts };
 }

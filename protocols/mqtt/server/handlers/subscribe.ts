@@ -553,6 +553,7 @@ function grantedSubscriptions(
       noLocal,
       retainAsPublished,
       identifier,
+      isLast,
     }));
 }
 

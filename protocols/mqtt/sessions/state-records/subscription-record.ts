@@ -23,8 +23,8 @@ export interface StoredSubscription {
   readonly identifier: number;
   /** Retained messages of the filter have not all been sent. */
   readonly isRetainedPending?: boolean;
-  /** The pending messages are the last values of a `$last/` subscription. */
-  readonly isLast?: boolean;
+  /** The pending or unacknowledged messages are the last values of a `$last/` subscription. */
+  readonly isLast?: boolean | undefined;
   /** The hub made the subscription for an added device. */
   readonly isPrepared?: boolean;
   /** The connections that have subscribed, and ended without claiming the prepared subscription. */

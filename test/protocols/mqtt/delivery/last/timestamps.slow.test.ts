@@ -1,6 +1,8 @@
 // Last values and replays carry the time of their record.
+import mqtt from 'mqtt';
 import { expect, test } from 'vitest';
 import { publish, subscribe } from '../../../../helpers/mqtt-operations.ts';
+import { eventually } from '../../../../helpers/wait.ts';
 import { start } from './fixture.ts';
 
 const YESTERDAY_MS = Date.now() - 86_400_000;
@@ -41,10 +43,7 @@ test.each(['$last/', '$replay/earliest/'])(
   },
 );
 
-test.each([
-  ['$replay/earliest/', 'with', `${YESTERDAY_MS}`],
-  ['$last/', 'without', undefined],
-])('%s sends a message again %s its time', async (prefix, _, time) => {
+test.each(['$last/', '$replay/earliest/'])('%s sends a message again with its time', async (prefix) => {
   const hub = await withReading();
   const session = { clientId: 'service', clean: false, properties: { sessionExpiryInterval: 600 } };
   const client = await hub.connect(session);
@@ -53,7 +52,37 @@ test.each([
   for (const interrupt of [() => {}, () => hub.restart()]) {
     await interrupt();
     const again = await (await hub.connect(session)).expect('publish');
-    expect([again.dup, timeOf(again)]).toEqual([true, time]);
+    expect([again.dup, timeOf(again)]).toEqual([true, `${YESTERDAY_MS}`]);
+  }
+});
+
+test('MQTT.js gets only the last values again with their time', async () => {
+  const hub = await withReading();
+  await hub.publish({ 'a/2': '1', 'b/1': '1' }, { retain: true });
+  const { timestampMs } = (await hub.page('a/2')).items[0];
+  const expected = { 'a/1': `${YESTERDAY_MS}`, 'a/2': `${timestampMs}`, 'a/3': undefined, 'b/1': undefined };
+  for (const step of ['subscribe', 'resume', 'restart', 'resume']) {
+    if (step === 'restart') await hub.restart();
+    const client = mqtt.connect(`mqtt://127.0.0.1:${hub.current().mqttPort}`, {
+      protocolVersion: 5,
+      clientId: 'service',
+      clean: false,
+      reconnectPeriod: 0,
+      properties: { sessionExpiryInterval: 600 },
+    });
+    const times = {};
+    // After an error, MQTT.js sends no PUBACK.
+    client.handleMessage = (_packet, done) => done(new Error('Not processed'));
+    client.on('packetreceive', (packet) => {
+      if (packet.cmd === 'publish') times[packet.topic] = timeOf(packet);
+    });
+    if (step === 'subscribe') {
+      await client.subscribeAsync(['$last/a/#', 'b/#'], { qos: 1 });
+      await hub.publish({ 'a/3': 'live' });
+    }
+    await eventually(() => Object.keys(times).length === 4);
+    await client.endAsync();
+    expect(times, step).toEqual(expected);
   }
 });
 
