@@ -92,8 +92,11 @@ export function differences(label: string, kafka: unknown, hub: unknown, path = 
   });
 }
 
-/** Internal topics differ between the brokers. */
-const isInternal = (element: unknown): boolean => nameOf(element)?.startsWith('__') === true;
+/** Internal topics differ between the brokers. One in 4,096 generated member IDs has the same prefix. */
+function isInternal(element: unknown): boolean {
+  const name = nameOf(element) ?? '';
+  return name.startsWith('__') && !SHORT_UUID.test(name);
+}
 
 /** Returns the identifying field of an array element, if any. */
 function nameOf(element: unknown): string | undefined {
