@@ -4,6 +4,12 @@ import { cpSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 import * as writers from '../../../../src/features/sinks/create-writer.ts';
+import {
+  claimPosition,
+  movePosition,
+  NO_POSITION,
+  toCursor,
+} from '../../../../src/features/sinks/position.ts';
 import { TargetOutage } from '../../../../src/features/sinks/writer.ts';
 import { brokerConfigOf } from '../../../helpers/hub.ts';
 import { polylog } from '../../../helpers/volume-pool.ts';
@@ -160,28 +166,34 @@ it.for([
   "delivers every new record once if a sink's target is down until after %s (%s)",
   async ([event, flags]) => {
     new MemoryTarget();
-    const database = { rows: [], offset: undefined, isDown: false };
-    const store = async (offset: number) => void Object.assign(database, { offset });
+    const database = { rows: [], position: NO_POSITION, isDown: false };
+    const store = async (offset: number) => {
+      database.position = movePosition(database.position, offset);
+    };
     const write = ({ records, nextOffset }) => {
       database.rows.push(...records.map(({ value }) => `${value}`));
       return store(nextOffset);
     };
-    const open = async () => {
-      if (database.isDown) throw new TargetOutage('down');
-      return { cursor: { offset: database.offset, store }, write };
-    };
-    spyOn(writers, 'createWriter').mockResolvedValue({ open, close: async () => {} });
+    // Like the PostgreSQL writer, it converts the stored position to the offsets of the hub that opens it.
+    spyOn(writers, 'createWriter').mockImplementation(async (context) => ({
+      async open(source, _signal, cursor) {
+        if (database.isDown) throw new TargetOutage('down');
+        database.position = claimPosition(database.position, context, source, cursor);
+        return { cursor: { ...toCursor(database.position), store }, write };
+      },
+      close: async () => {},
+    }));
     const toml = backupToml() + sinkToml('rows', 'postgres://127.0.0.1:1/db', '["a"]', 'table = "t"');
     const [kept, lost, added] = [noise(20, 10), noise(50, 10), noise(80, 10)];
     const original = await new BackedUpHub(toml).start();
     // An outage leaves the hub's own cursor behind its log in the point.
     database.isDown = event === 'a restart';
     await original.append('a', kept);
-    if (!database.isDown) await expect.poll(() => database.offset).toBe(20);
+    if (!database.isDown) await expect.poll(() => database.position.offset).toBe(20);
     const point = await (await original.restart()).point();
     database.isDown = false;
     await original.append('a', lost);
-    await expect.poll(() => database.offset).toBe(70);
+    await expect.poll(() => database.position.offset).toBe(70);
     await original.stop();
 
     database.isDown = true;
@@ -190,9 +202,15 @@ it.for([
     await restored.stop();
     database.isDown = false;
     restored = await (event === 'a restart' ? restored.start() : restoreHub(flags, toml));
-    await expect.poll(() => database.offset).toBeGreaterThan(lastOffset);
+    if (event === 'another restore') {
+      // Nothing records where the first restore ended, so the sink does not guess.
+      const error = async () => (await restored.api('GET /sinks')).items[0].error;
+      await expect.poll(error).toContain('offsets 20 to 69 of a-0 may have been written');
+      await restored.api('POST /sinks/rows:reset', { to: 'shift:0' });
+    }
+    await expect.poll(() => database.position.offset).toBeGreaterThan(lastOffset);
     const [offset] = await (await restored.restart()).append('a', ['last']);
-    await expect.poll(() => database.offset).toBe(offset + 1);
+    await expect.poll(() => database.position.offset).toBe(offset + 1);
     expect(database.rows).toEqual([...kept, ...lost, ...added, 'last']);
   },
 );
