@@ -573,6 +573,6 @@ function toDelivery(
     retainAsPublished: true,
     identifiers: identifier > 0 ? [identifier] : [],
     noLocalOverride: undefined,
-    isHistory: isLast === true || isReplay === true,
+    datesRetained: isLast === true || isReplay === true,
   };
 }

@@ -44,7 +44,7 @@ import type { DropReason, LossReason, Outcome } from '../outcomes/outcome.ts';
 import { type Details, isReplayed, type Outcomes, type Recipient } from '../outcomes/outcomes.ts';
 import type { ReceiptWriter } from '../outcomes/receipt-writer.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
-import { type Delivery, scanSubscriptions } from '../subscriptions/deliveries.ts';
+import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { Lag, LogSource, Origin } from '../subscriptions/log-source.ts';
 import { NO_REMAINDERS } from '../subscriptions/remainder.ts';
 import type { Subscription } from '../subscriptions/subscription-tree.ts';
@@ -159,8 +159,6 @@ export interface RetainedRequest {
 /** `starts` holds the subscription's first offset in partitions where delivery has not yet reached it. */
 export interface SessionSubscription extends Subscription<Session> {
   readonly starts: LazyMap<LogSource, number>;
-  /** The filter had the prefix `$last/`. */
-  readonly isLast?: boolean | undefined;
 }
 
 const PACKET_BYTES_MAX = packetLength(REMAINING_LENGTH_MAX);
@@ -432,7 +430,8 @@ export class Session implements Recipient {
     const omittedCount = this.#selectProperties(message);
     const isHistory =
       this.version === 5 &&
-      (delivery.isHistory === true || (origin?.logSource !== undefined && isReplayed(this, origin)));
+      ((retain && delivery.datesRetained === true) ||
+        (origin?.logSource !== undefined && isReplayed(this, origin)));
     const perClient = isHistory
       ? this.#datedProperties(message, qos, delivery)
       : this.perClient.buildProperties(message);
@@ -646,12 +645,7 @@ export class Session implements Recipient {
     // A last value is stored like any retained message, so only its subscription identifies it.
     const isHistory =
       (replayEnd !== undefined && origin!.sourceOffset < replayEnd.offset) ||
-      (retain &&
-        scanSubscriptions<Session, SessionSubscription>(
-          this,
-          message.topicName,
-          ({ isLast }) => isLast === true,
-        ) !== undefined);
+      (retain && delivery.datesRetained === true);
     const perClient = isHistory
       ? this.#datedProperties(message, qos, delivery)
       : this.perClient.buildProperties(message);

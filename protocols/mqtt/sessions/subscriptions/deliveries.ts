@@ -21,8 +21,11 @@ export interface Delivery<Subscriber> {
    * Override for the client's own publishes under No Local [MQTT-3.8.3-3]: null skips them; undefined is no override.
    */
   readonly noLocalOverride: Delivery<Subscriber> | null | undefined;
-  /** Set for the stored messages with which a `$last/` subscription or a replay begins. They carry their time. */
-  readonly isHistory?: boolean;
+  /**
+   * Messages with RETAIN carry their time. Set for a `$last/` subscription, and for the retained messages of a replay.
+   * It covers live messages too, because a resend cannot tell them from last values.
+   */
+  readonly datesRetained?: boolean;
 }
 
 export interface Match<Subscriber> {
@@ -273,10 +276,12 @@ function mergeIntoDelivery<Subscriber>(
 ): Delivery<Subscriber> {
   let qos: QoS = 0;
   let retainAsPublished = false;
+  let datesRetained = false;
   const identifiers: number[] = [];
   for (const subscription of subscriptions) {
     if (subscription.qos > qos) qos = subscription.qos;
     if (subscription.retainAsPublished) retainAsPublished = true;
+    if (subscription.isLast) datesRetained = true;
     if (subscription.identifier > 0) identifiers.push(subscription.identifier);
   }
   return {
@@ -285,6 +290,7 @@ function mergeIntoDelivery<Subscriber>(
     retainAsPublished,
     identifiers: identifiers.length > 0 ? identifiers : NO_IDENTIFIERS,
     noLocalOverride: undefined,
+    datesRetained,
   };
 }
 

@@ -19,6 +19,8 @@ export interface Subscription<Subscriber> {
   readonly retainAsPublished: boolean;
   /** Subscription Identifier; 0 if absent. */
   readonly identifier: number;
+  /** The filter had the prefix `$last/`. */
+  readonly isLast?: boolean | undefined;
 }
 
 interface Node<Item> {

@@ -86,6 +86,24 @@ test('MQTT.js gets only the last values again with their time', async () => {
   }
 });
 
+test('with Retain As Published, a $last/ subscription gets each message again as it got it first', async () => {
+  const hub = await withReading();
+  const session = { clientId: 'service', clean: false, properties: { sessionExpiryInterval: 600 } };
+  const client = await hub.connect(session);
+  await subscribe(client, { topic: '$last/a/#', qos: 1, rap: true });
+  const first = [await client.expect('publish')];
+  for (const retain of [true, false]) {
+    await hub.publish({ 'a/2': 'live' }, { retain });
+    first.push(await client.expect('publish'));
+  }
+  for (const interrupt of [() => {}, () => hub.restart()]) {
+    await interrupt();
+    const resumed = await hub.connect(session);
+    for (const packet of first) expect(await resumed.expect('publish')).toEqual({ ...packet, dup: true });
+  }
+  expect(first.map((packet) => timeOf(packet) !== undefined)).toEqual([true, true, false]);
+});
+
 test('an ordinary persistent session gets an old message again as it got it first', async () => {
   const hub = await start();
   const session = { clientId: 'service', clean: false, properties: { sessionExpiryInterval: 600 } };
