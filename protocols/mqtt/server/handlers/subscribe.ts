@@ -142,7 +142,7 @@ function repeatedFilters(
       current.noLocal === noLocal &&
       current.retainAsPublished === retainAsPublished &&
       current.identifier === identifier;
-    if (!isSame || isLast || from !== undefined || session.commands?.isUnclaimed(filter))
+    if (!isSame || isLast || current.isLast || from !== undefined || session.commands?.isUnclaimed(filter))
       repeated.delete(filter);
   }
   return repeated;

@@ -104,6 +104,19 @@ test('with Retain As Published, a $last/ subscription gets each message again as
   expect(first.map((packet) => timeOf(packet) !== undefined)).toEqual([true, true, false]);
 });
 
+test('an ordinary subscription that replaces a $last/ one gets a retained message again without a time', async () => {
+  const hub = await start();
+  const session = { clientId: 'service', clean: false, properties: { sessionExpiryInterval: 600 } };
+  const client = await hub.connect(session);
+  await subscribe(client, '$last/a/#');
+  await hub.publish({ 'a/1': '1' }, { retain: true });
+  client.send({ cmd: 'puback', messageId: (await client.expect('publish')).messageId });
+  await subscribe(client, 'a/#');
+  const first = await client.expect('publish');
+  expect([first.retain, timeOf(first)]).toEqual([true, undefined]);
+  expect(await (await hub.connect(session)).expect('publish')).toEqual({ ...first, dup: true });
+});
+
 test('an ordinary persistent session gets an old message again as it got it first', async () => {
   const hub = await start();
   const session = { clientId: 'service', clean: false, properties: { sessionExpiryInterval: 600 } };
