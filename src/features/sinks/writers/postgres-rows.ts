@@ -29,6 +29,7 @@ import {
   wrongForm,
 } from './record-parts.ts';
 
+const BACKSLASH = 0x5c;
 const INTEGER_TYPE = /^(?:smallint|integer|bigint)$/;
 /** Many encoders write 21 as 21.0, which an integer type refuses as text. A cast from `numeric` would round 21.5. */
 const WHOLE_NUMBER = '^ *[+-]?[0-9]+[.]0+ *$';
@@ -74,7 +75,7 @@ export const DEFAULT_COLUMNS = {
 /** A value that is not JSON keeps its bytes. */
 const readUnescapedValue: ReadBytes = (record) => {
   const value = readValue(record);
-  return value?.includes('\\u') ? (parseJsonb(value)?.bytes ?? value) : value;
+  return value?.includes(BACKSLASH) && value.includes('\\u') ? (parseJsonb(value)?.bytes ?? value) : value;
 };
 
 export class RowSource {
@@ -172,10 +173,10 @@ export class RowSource {
   /** @throws RecordRejected if a record lacks the form that a column needs */
   parameters(records: readonly SinkRecord[], source: SourcePartition): Buffer[] {
     const inputs = [...this.#inputs.values()];
-    const columns = inputs.map((): Value[] => []);
-    for (const record of records)
+    const columns = inputs.map(() => new Array<Value>(records.length).fill(null));
+    for (let row = 0; row < records.length; row++)
       for (let index = 0; index < inputs.length; index++)
-        columns[index]!.push(inputs[index]!.read(record, source));
+        columns[index]![row] = inputs[index]!.read(records[row]!, source);
     this.#lastJson = undefined;
     return inputs.map(({ type }, index) => encodeArray(type, columns[index]!));
   }

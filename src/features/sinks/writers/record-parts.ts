@@ -16,7 +16,8 @@ export function timeOf({ timestampMs }: SinkRecord): number | null {
 
 /** As JSON. The MQTT topic has a column of its own. */
 export function headersOf({ headers, attributes }: SinkRecord): string {
-  return headersJson([...headers, ...attributes.filter(({ name }) => name !== TOPIC_ATTRIBUTE)]);
+  const others = attributes.filter(({ name }) => name !== TOPIC_ATTRIBUTE);
+  return headersJson(others.length === 0 ? headers : [...headers, ...others]);
 }
 
 /** True only if {@link headersOf} gives the same for both. The reader shares a header that repeats. */
