@@ -18,6 +18,8 @@ const LARGE_MEMORY_BYTES_MIN = 768 * MIB;
 /** Affects the whole process, so an embedded hub must not call it. An explicit semi-space flag takes precedence. */
 export function limitYoungGeneration(memoryBytes: number): void {
   if (/semi[-_]space/.test([...process.execArgv, process.env['NODE_OPTIONS']].join(' '))) return;
+  // V8 would allocate all objects of a site in the old generation because a burst of them survived.
+  setV8Option('--no-allocation-site-pretenuring');
   let isGrowing: boolean | undefined;
   updateGrowthFactor();
   // Any collection can resize it. A size that V8 has shrunk must grow again at once, or large bodies would be promoted.
