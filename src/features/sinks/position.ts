@@ -64,7 +64,7 @@ export function claimPosition(
   else if (offsetMax > offset)
     throw new TargetOutage(
       `After several restores, offsets ${offset} to ${offsetMax - 1} of ${source.topic}-${source.partition} may have been written. ` +
-        `To write them regardless, run \`${reset} shift:0\`. To skip those that the target has, reset to a later offset or time.`,
+        `To write them regardless, run \`${reset} shift:0\`. To skip them in this partition alone, see docs/guides/sinks.md.`,
     );
   return position;
 }
