@@ -28,6 +28,8 @@ const NUMBERS =
   'columns = [{ name = "offset", from = "offset" }, { name = "n", from = "value", type = "int64" }]';
 const directory = temporaryDirectory();
 const clock = new SkippingClock();
+// Each UTC day has its own files, so a case must not span midnight.
+clock.skewMs = new Date().setUTCHours(12, 0, 0, 0) - Date.now();
 let node: TestHub;
 
 beforeAll(async () => {
