@@ -1,7 +1,7 @@
 // The rows of the manual's table of problems. The kinds and their severities are read from the checks' source.
 import { readdirSync, readFileSync } from 'node:fs';
 
-const FOLDER = 'src/admin/monitoring';
+const FOLDER = 'src/admin/monitoring/checks';
 
 const CONDITIONS: Record<string, string> = {
   'backlog-given-up':
@@ -163,7 +163,6 @@ const CONDITIONS: Record<string, string> = {
 /** Errors come first, and then the kinds in alphabetical order. */
 export function problemRows(): string[][] {
   const source = readdirSync(FOLDER)
-    .filter((file) => file.includes('problems'))
     .map((file) => readFileSync(`${FOLDER}/${file}`, 'utf8'))
     .join('\n');
   const found = [...source.matchAll(/\b(error|warning)\(\s*'([a-z-]+)'/g)];

@@ -2,10 +2,11 @@
 import type { NodeReply } from '../http/nodes.ts';
 import type { Page } from '../http/paging.ts';
 import { largest } from '../http/ranking.ts';
+import type { Problem } from '../monitoring/checks/problem.ts';
 import { etcdMemberOf } from '../monitoring/etcd-problems.ts';
 import { type ByProtocol, byProtocol } from '../monitoring/history.ts';
 import { type HistoryItem, LISTED_MAX, type Overview } from '../monitoring/overview-routes.ts';
-import { errorsFirst, type Problem } from '../monitoring/problems.ts';
+import { errorsFirst } from '../monitoring/problems.ts';
 
 /** Every node already has the topics, record counts and topic rates of the whole cluster. */
 export function mergeOverviews(replies: readonly NodeReply<Overview>[]): Overview {

@@ -12,6 +12,7 @@ import { largest } from '../http/ranking.ts';
 import { count, errorResponses, integerQuery, milliseconds, optionalQueueFields } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { topicItem } from '../topics/views.ts';
+import { problemSchema } from './checks/problem.ts';
 import {
   type ByProtocol,
   byProtocol,
@@ -22,7 +23,7 @@ import {
   type Sample,
 } from './history.ts';
 import { laggingConsumers, mayDescribe, unread } from './lag.ts';
-import { clusterProblems, errorsFirst, nodeProblems, problemSchema } from './problems.ts';
+import { clusterProblems, errorsFirst, nodeProblems } from './problems.ts';
 
 export const LISTED_MAX = 5;
 

@@ -1,6 +1,6 @@
 import type { Page } from '../../admin/http/paging.ts';
+import type { Problem } from '../../admin/monitoring/checks/problem.ts';
 import type { Overview } from '../../admin/monitoring/overview-routes.ts';
-import type { Problem } from '../../admin/monitoring/problems.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';

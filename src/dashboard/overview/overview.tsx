@@ -1,6 +1,6 @@
 import type { Page } from '../../admin/http/paging.ts';
+import type { Problem } from '../../admin/monitoring/checks/problem.ts';
 import type { HistoryItem, Overview as Summary } from '../../admin/monitoring/overview-routes.ts';
-import type { Problem } from '../../admin/monitoring/problems.ts';
 import type { HubInfo } from '../../admin/node/info.ts';
 import { outage } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';

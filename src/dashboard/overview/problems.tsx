@@ -1,4 +1,4 @@
-import type { Problem } from '../../admin/monitoring/problems.ts';
+import type { Problem } from '../../admin/monitoring/checks/problem.ts';
 
 export function Problems({ items }: { items: readonly Problem[] }) {
   if (items.length === 0) return null;

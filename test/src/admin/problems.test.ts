@@ -1,8 +1,9 @@
 // The problem list, `polylog status` and the lag of groups with missing commits, on a secured hub.
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { HttpCounters } from '../../../src/admin/http/counters.ts';
+import { IDLE_GROUP_MS } from '../../../src/admin/monitoring/checks/consumers.ts';
 import { History, SAMPLE_INTERVAL_MS } from '../../../src/admin/monitoring/history.ts';
-import { IDLE_GROUP_MS, nodeProblems } from '../../../src/admin/monitoring/problems.ts';
+import { nodeProblems } from '../../../src/admin/monitoring/problems.ts';
 import { runCommandLine } from '../../../src/cli/program.ts';
 import { TestClock } from '../../helpers/clocks.ts';
 import { closedAddress } from '../../helpers/ports.ts';
