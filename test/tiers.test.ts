@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, matchesGlob } from 'node:path/posix';
 import { expect, it } from 'vitest';
-import { TIERS } from './tiers.ts';
+import { selectTiers, TIERS } from './tiers.ts';
 
 const sources = readdirSync('test', { recursive: true })
   .filter((file) => /\.[cm]?[jt]sx?$/.test(file))
@@ -42,4 +42,13 @@ it('has no test whose random choices cannot be repeated', () => {
 
 it.each(['test/a.slwo.test.ts', 'test/src/a.cluster.ts', 'test/a.spec.ts'])('gives %s no tier', (file) => {
   expect(tiersOf(file)).toEqual([]);
+});
+
+it.each([
+  [[], [], []],
+  [[], ['test/cluster', 'cluster', 'test/limits/', 'open.browser'], []],
+  [['habits'], ['slow-links'], ['habits']],
+  [[], ['test/cluster/upgrade.cluster.ts', 'open.browser.ts:12'], ['cluster', 'browser']],
+])('adds to the projects %j and the filters %j only the long suites %j', (projects, filters, suites) => {
+  expect(selectTiers(projects, filters)).toEqual(['quick', 'slow', 'isolated', 'long', ...suites]);
 });

@@ -1,4 +1,5 @@
 // A test file's name selects the command that runs it.
+import { basename, matchesGlob } from 'node:path';
 
 /** `.ci/run` runs the first three whole, and the others as parts. */
 export const TIERS = {
@@ -17,3 +18,21 @@ export const TIERS = {
   comparison: { include: ['test/commands/mosquitto/*.comparison.ts'] },
   controllers: { include: ['test/controllers/*.controller.ts'] },
 };
+
+export type Tier = keyof typeof TIERS;
+
+const NODE_ONLY: readonly Tier[] = ['quick', 'slow', 'isolated', 'long'];
+
+/**
+ * The tiers in which Vitest looks for files. A long suite needs other programs, so it takes part only if `--project` names
+ * it, or if a filter ends like the names of its files, as `upgrade.cluster.ts` does.
+ */
+export function selectTiers(projects: readonly string[], filters: readonly string[]): Tier[] {
+  const names = filters.map((filter) => basename(filter).replace(/:\d+$/, ''));
+  return (Object.keys(TIERS) as Tier[]).filter(
+    (tier) =>
+      NODE_ONLY.includes(tier) ||
+      projects.includes(tier) ||
+      names.some((name) => matchesGlob(name, basename(TIERS[tier].include[0]!))),
+  );
+}

@@ -2,7 +2,6 @@
 // it runs only fault rounds.
 import '../overwrite-buffers.ts';
 import { ok } from 'node:assert/strict';
-import { join } from 'node:path';
 import { inspect } from 'node:util';
 import { Command } from 'commander';
 import { Child } from '../helpers/child.ts';
@@ -55,8 +54,7 @@ const options = new Command('npm run test:cluster --')
 const totals = { passed: 0, failed: 0 };
 
 async function cases(): Promise<void> {
-  const config = join(import.meta.dirname, 'vitest.config.ts');
-  const vitest = new Child('npx', ['vitest', 'run', '--config', config], {
+  const vitest = new Child('npx', ['vitest', 'run', '--project', 'cluster'], {
     timeoutMs: 7_200_000,
     echo: true,
   });
