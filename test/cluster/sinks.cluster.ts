@@ -120,7 +120,8 @@ it('runs on one node, answers through the others, and survives the crash of its 
   await produce(other, 50, 100);
   await eventually(() => expect(viewOf(owner.broker, 'hook')).toMatchObject({ state: 'retrying', lag: 150 }));
   // The reset commits the cursors, so the next owner must start exactly there.
-  await api(other.adminUrl, 'sinks/hook:reset', { to: 'offset:40' });
+  for (const partition of PARTITIONS)
+    await api(other.adminUrl, 'sinks/hook:reset', { to: 'offset:40', partition });
   cluster.kill(owner.nodeId);
   cluster.evict(owner.nodeId);
   await owner.broker.stop();

@@ -8,7 +8,9 @@ import { AdminError } from '../http/errors.ts';
 import { count, topicParam } from '../http/schemas.ts';
 import { countFields, countRequest, spanOf } from './reset-counts.ts';
 import {
+  narrowToPartition,
   partitionKey,
+  partitionRequest,
   RESET_FORMS,
   type ResetTarget,
   readResetTarget,
@@ -43,6 +45,7 @@ export const cursorResetBody = z.strictObject({
     .max(1000)
     .optional()
     .meta({ description: 'Default: all that are copied.' }),
+  partition: partitionRequest,
   partitions: z
     .array(z.strictObject({ topic: topicParam, partition: count, offset: count }))
     .min(1)
@@ -67,14 +70,15 @@ export type CursorReset = z.output<typeof cursorResetResult>;
 export async function resetCursors(
   hub: Hub,
   principal: Principal,
-  { to, topics, partitions: offsets, dryRun = false, count: isCounted }: z.output<typeof cursorResetBody>,
+  body: z.output<typeof cursorResetBody>,
   cursors: Cursors,
 ): Promise<Omit<CursorReset, 'name'>> {
+  const { to, topics, dryRun = false, count: isCounted } = body;
   requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
   const reset = readResetTarget(to, hub.clock.now());
   for (const topic of topics ?? []) requireAccess(hub.access, principal, 'read', 'topic', topic);
   const stale = new Set(await hub.cluster.multiNode?.dataPlane.refreshOffsets());
-  const moves = selectMoves(await cursors.read(), reset, offsets);
+  const moves = selectMoves(await cursors.read(), reset, body);
   for (const { partition } of moves) {
     requireAccess(hub.access, principal, 'read', 'topic', partition.topic);
     // Offsets are clamped to the log, so a stale end would rewind the cursor.
@@ -114,10 +118,16 @@ export function selectTopics(
 function selectMoves(
   positions: readonly Position[],
   reset: ResetTarget,
-  offsets: z.output<typeof cursorResetBody>['partitions'],
+  { partition: number, partitions: offsets }: z.output<typeof cursorResetBody>,
 ): Move[] {
-  if (offsets === undefined) return positions.map((position) => ({ ...position, reset }));
   const byKey = new Map(positions.map((position) => [partitionKey(position.partition), position]));
+  if (offsets === undefined) {
+    const all = positions.map(({ partition }) => partition);
+    return narrowToPartition(all, number, reset).map((each) => ({
+      ...byKey.get(partitionKey(each))!,
+      reset,
+    }));
+  }
   return offsets.map((requested) => {
     const key = partitionKey(requested);
     const position = byKey.get(key);

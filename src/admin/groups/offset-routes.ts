@@ -24,7 +24,9 @@ import { groupError, requireGroup } from './errors.ts';
 import { uncommittedPartitions, uncommittedPartitionsSchema } from './lag.ts';
 import { countFields, countRequest, countSpan, spanOf } from './reset-counts.ts';
 import {
+  narrowToPartition,
   partitionKey,
+  partitionRequest,
   RESET_BODY_BYTES_MAX,
   RESET_FORMS,
   type ResetTarget,
@@ -62,6 +64,7 @@ const resetBody = z
       description:
         'Resets every partition of these topics. Default without `partitions`: the topics in which the group has a commit.',
     }),
+    partition: partitionRequest,
     partitions: z.array(topicPartitionSchema).min(1).max(PARTITIONS_MAX).optional(),
     dryRun: z.boolean().optional().meta({ description: 'Returns the result without applying it.' }),
     count: countRequest,
@@ -165,7 +168,7 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
         throw groupError({ error: 'not-empty', message: `group "${groupId}" has active members` });
       const commits = target.groups.offsets(groupId) ?? [];
       const committed = committedByPartition(commits);
-      const partitions = partitionsToReset(request.body, commits, (topic) => {
+      const partitions = partitionsToReset(request.body, reset, commits, (topic) => {
         // Access is checked first, so that the error does not reveal whether the topic exists.
         requireAccess(hub.access, request.principal, 'read', 'topic', topic);
         return requireTopic(hub.topics, topic);
@@ -248,13 +251,16 @@ function committedByPartition(offsets: readonly GroupOffset[]): Map<string, numb
 /** @throws AdminError not_found */
 function partitionsToReset(
   body: z.output<typeof resetBody>,
+  reset: ResetTarget,
   offsets: readonly GroupOffset[],
   lookUpTopic: (name: string) => TopicView,
 ): Partition[] {
-  const topicPartitions: GroupTopicPartition[] = [...(body.partitions ?? [])];
-  const names = hasSelection(body) ? body.topics : new Set(offsets.map(({ topic }) => topic));
-  for (const name of names ?? [])
-    for (const partition of lookUpTopic(name).partitions) topicPartitions.push(partition);
+  const names = new Set(hasSelection(body) ? body.topics : offsets.map(({ topic }) => topic));
+  const ofTopics = [...names].flatMap((name) => lookUpTopic(name).partitions);
+  const topicPartitions: GroupTopicPartition[] = [
+    ...(body.partitions ?? []),
+    ...narrowToPartition(ofTopics, body.partition, reset),
+  ];
   const uniquePartitions = new Map(
     topicPartitions.map((topicPartition) => [partitionKey(topicPartition), topicPartition]),
   );

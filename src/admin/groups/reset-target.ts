@@ -3,6 +3,7 @@ import type { Hub, Partition } from '../../../protocols/port/index.ts';
 import { offsetAfter } from '../../../protocols/records/lag.ts';
 import type { InvalidTime } from '../../../storage/base/time-text.ts';
 import { AdminError } from '../http/errors.ts';
+import { count } from '../http/schemas.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
 import { DIRECT_READER, startOfLastRecords } from '../records/last-matches.ts';
 
@@ -39,6 +40,33 @@ export function readResetTarget(to: string, nowMs: number): ResetTarget {
   if ('message' in target)
     throw new AdminError('invalid_request', `to: ${target.message}`, { field: 'to', hint: target.hint });
   return target;
+}
+
+export const partitionRequest = count
+  .optional()
+  .meta({ description: 'Resets only this partition of each topic. `offset:N` needs exactly one partition.' });
+
+/**
+ * Applies {@link partitionRequest}. Each partition has its own offsets, so `offset:N` would skip records in the others.
+ * @throws AdminError
+ */
+export function narrowToPartition(
+  all: readonly Partition[],
+  number: number | undefined,
+  target: ResetTarget,
+): readonly Partition[] {
+  const selected = number === undefined ? all : all.filter(({ partition }) => partition === number);
+  if (number !== undefined && selected.length === 0)
+    throw new AdminError('not_found', `the selected topics have no partition ${number}`, {
+      field: 'partition',
+    });
+  if (target.kind === 'offset' && selected.length > 1)
+    throw new AdminError(
+      'invalid_request',
+      `offset:${target.count} needs exactly one partition, but ${selected.length} are selected`,
+      { field: 'partition', hint: 'select a topic and a partition, or reset to earliest, latest or a time' },
+    );
+  return selected;
 }
 
 function isInteger(text: string): boolean {

@@ -14,12 +14,7 @@ import {
   printItems,
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
-
-interface ResetOptions extends AdminOptions {
-  readonly to: string;
-  readonly topic?: readonly string[];
-  readonly dryRun?: boolean;
-}
+import { partitionOption, type ResetOptions } from './reset-command.ts';
 
 const EXAMPLES = `
 Examples:
@@ -91,25 +86,25 @@ export function addGroupCommands(cli: CommandLine): void {
       'topic to reset (repeatable; default: every topic with a committed offset)',
       collect,
     )
+    .addOption(partitionOption())
     .option('--dry-run', 'show the new offsets without committing them')
     .action(
-      adminAction(cli, async (admin, { to, topic, dryRun, ...options }: ResetOptions, group: string) => {
-        const body = {
-          to,
-          ...(topic === undefined ? {} : { topics: topic }),
-          ...(dryRun === true ? { dryRun } : {}),
-        };
-        const response = await admin.request<GroupReset>('POST', `${groupPath(group)}/offsets:reset`, {
-          body,
-        });
-        print(io, options, response, ({ partitions }, columns) =>
-          table(
-            ['TOPIC', 'PARTITION', 'BEFORE', response.dryRun ? 'AFTER (DRY RUN)' : 'AFTER'],
-            partitions.map((row) => [row.topic, row.partition, row.before, row.after]),
-            columns,
-          ),
-        );
-      }),
+      adminAction(
+        cli,
+        async (admin, { to, topic, partition, dryRun, ...options }: ResetOptions, group: string) => {
+          const body = { to, topics: topic, partition, dryRun };
+          const response = await admin.request<GroupReset>('POST', `${groupPath(group)}/offsets:reset`, {
+            body,
+          });
+          print(io, options, response, ({ partitions }, columns) =>
+            table(
+              ['TOPIC', 'PARTITION', 'BEFORE', response.dryRun ? 'AFTER (DRY RUN)' : 'AFTER'],
+              partitions.map((row) => [row.topic, row.partition, row.before, row.after]),
+              columns,
+            ),
+          );
+        },
+      ),
     );
 
   addDeleteCommand(cli, groups, {

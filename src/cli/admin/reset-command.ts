@@ -1,14 +1,15 @@
 // The `reset` subcommand of sinks and bridges.
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import type { CursorReset } from '../../admin/groups/cursor-reset.ts';
 import type { AdminOptions } from '../admin-client.ts';
-import { collect } from '../arguments.ts';
+import { collect, parseInteger } from '../arguments.ts';
 import { addAdminCommand, adminAction, type CommandLine, print } from '../subcommands.ts';
 import { table } from '../terminal/table.ts';
 
 export interface ResetOptions extends AdminOptions {
   readonly to: string;
   readonly topic?: readonly string[];
+  readonly partition?: number;
   readonly dryRun?: boolean;
 }
 
@@ -16,6 +17,13 @@ interface ResetSubject {
   readonly noun: 'sink' | 'bridge';
   readonly example: string;
   resourcePath(name: string): string;
+}
+
+export function partitionOption(): Option {
+  return new Option(
+    '-p, --partition <number>',
+    'partition to reset (default: all; offset:N needs exactly one)',
+  ).argParser(parseInteger);
 }
 
 export function addResetCommand(
@@ -27,22 +35,27 @@ export function addResetCommand(
     `${noun}s reset ${example} --to earliest --topic plant`,
     `${noun}s reset ${example} --to time:-1h --dry-run`,
     `${noun}s reset ${example} --to latest`,
+    `${noun}s reset ${example} --to offset:1500 --topic plant --partition 0`,
   ])
     .argument(`<${noun}>`)
     .requiredOption('--to <target>', 'earliest, latest, offset:N, time:T or shift:N')
     .option('-t, --topic <topic>', `topic to reset (repeatable; default: all of the ${noun}'s)`, collect)
+    .addOption(partitionOption())
     .option('--dry-run', 'show the new cursors without storing them')
     .action(
-      adminAction(cli, async (admin, { to, topic, dryRun, ...options }: ResetOptions, name: string) => {
-        const body = { to, topics: topic, dryRun };
-        const result = await admin.request<CursorReset>('POST', `${resourcePath(name)}:reset`, { body });
-        print(cli.io, options, result, ({ partitions }, columns) =>
-          table(
-            ['TOPIC', 'PARTITION', 'BEFORE', result.dryRun ? 'AFTER (DRY RUN)' : 'AFTER'],
-            partitions.map((row) => [row.topic, row.partition, row.before, row.after]),
-            columns,
-          ),
-        );
-      }),
+      adminAction(
+        cli,
+        async (admin, { to, topic, partition, dryRun, ...options }: ResetOptions, name: string) => {
+          const body = { to, topics: topic, partition, dryRun };
+          const result = await admin.request<CursorReset>('POST', `${resourcePath(name)}:reset`, { body });
+          print(cli.io, options, result, ({ partitions }, columns) =>
+            table(
+              ['TOPIC', 'PARTITION', 'BEFORE', result.dryRun ? 'AFTER (DRY RUN)' : 'AFTER'],
+              partitions.map((row) => [row.topic, row.partition, row.before, row.after]),
+              columns,
+            ),
+          );
+        },
+      ),
     );
 }

@@ -38,7 +38,12 @@ export function ResetCursors(props: ResetProps) {
 
 /** A reset can be applied only after a preview of the same values. */
 function ResetForm({ note, url, close }: ResetProps & { note: string }) {
-  const [{ target, to, topic }, bind] = useFields({ target: 'earliest', to: '', topic: '' });
+  const [{ target, to, topic, partition }, bind] = useFields({
+    target: 'earliest',
+    to: '',
+    topic: '',
+    partition: '',
+  });
   /** Sends the previewed offsets, because a target such as `latest` may have moved since. */
   async function apply(commit: Commit, request: { to: string }, changes: readonly OffsetChange[]) {
     const partitions = changes
@@ -51,6 +56,7 @@ function ResetForm({ note, url, close }: ResetProps & { note: string }) {
     const request = {
       to: target === 'time' || target in EXAMPLES ? `${target}:${value}` : target,
       topics: topic ? [topic] : undefined,
+      partition: partition ? Number(partition) : undefined,
     };
     const { partitions } = await query<GroupReset>('POST', `${url}:reset`, {
       ...request,
@@ -75,6 +81,7 @@ function ResetForm({ note, url, close }: ResetProps & { note: string }) {
       <p class="muted">{note}</p>
       <div class="fields">
         <Input label="Topic" placeholder="All" check={checkKafkaTopic} {...bind('topic')} />
+        <Input label="Partition" type="number" placeholder="All" {...bind('partition')} />
         <Select label="Reset to" options={TARGETS} {...bind('target')} />
       </div>
       {target === 'time' && <TimeInput label="Value" required {...bind('to')} />}

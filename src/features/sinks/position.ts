@@ -64,7 +64,9 @@ export function claimPosition(
   else if (offsetMax > offset)
     throw new TargetOutage(
       `After several restores, offsets ${offset} to ${offsetMax - 1} of ${source.topic}-${source.partition} may have been written. ` +
-        `To write them regardless, run \`${reset} shift:0\`. To skip them in this partition alone, see docs/guides/sinks.md.`,
+        `To write them regardless, run \`${reset} shift:0\`. ` +
+        `To skip those that the target has, run \`${reset} offset:N --topic ${source.topic} --partition ${source.partition}\`, ` +
+        'where N is the first offset that it lacks.',
     );
   return position;
 }

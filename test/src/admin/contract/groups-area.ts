@@ -35,7 +35,7 @@ export const groupsArea: Area = {
         reset('made-by-reset', { to: 'latest', topics: ['read'] }),
         reset('g', { to: 'shift:-1', topics: ['read'] }),
         reset('g', { to: 'time:-1h', partitions: [{ topic: 'read', partition: 1 }] }),
-        reset('g%2Fh%20%C3%BC', { to: 'offset:9007199254740991' }),
+        reset('g%2Fh%20%C3%BC', { to: 'offset:9007199254740991', partition: 0 }),
       ],
       invalid: [
         { ...reset('none', { to: 'earliest' }), rejected: [404, 'not_found', 'group'] },

@@ -28,8 +28,6 @@ const committed = async (group: string) => {
 it.each([
   ['earliest', [2, 0]],
   ['latest', [10, 10]],
-  ['offset:1', [2, 1]],
-  ['offset:500', [10, 10]],
   ['shift:3', [8, 8]],
   ['shift:-100', [2, 0]],
   ['time:1970-01-01T00:00:00.055Z', [6, 6]],
@@ -50,6 +48,26 @@ it.each([
   expect(await committed(group)).toEqual([
     ...after.map((offset, partition) => [partition, offset, 10 - offset]),
     ...(isShift ? [] : [[2, 0, 0]]),
+  ]);
+});
+
+it('resets exactly one partition to an offset, clamped to the log', async () => {
+  for (const partition of [0, 1]) await admin.commit('one', 't', partition, 5);
+  for (const selection of [{}, { topics: ['t'] }, { dryRun: true }])
+    expect(JSON.stringify(await reset('one', { to: 'offset:7', ...selection }))).toContain(
+      'offset:7 needs exactly one partition, but 3 are selected',
+    );
+  expect(JSON.stringify(await reset('one', { to: 'offset:7', partition: 3 }))).toContain('no partition 3');
+  for (const [to, partition, after] of [
+    ['offset:1', 0, 2],
+    ['offset:500', 1, 10],
+  ] as const)
+    expect(await reset('one', { to, partition })).toMatchObject({
+      partitions: [{ partition, before: 5, after }],
+    });
+  expect(await committed('one')).toEqual([
+    [0, 2, 8],
+    [1, 10, 0],
   ]);
 });
 

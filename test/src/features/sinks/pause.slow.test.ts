@@ -78,6 +78,26 @@ it("keeps a paused sink's backlog beyond the built-in retention, also in a new t
   await eventually(() => expect(endpoint.values).toEqual(['b']));
 });
 
+it('resets only the selected partition to an offset', async () => {
+  const { endpoint, path, toml } = await setUp();
+  const node = await startHub(path, SMALL + toml);
+  onTestFinished(() => node.stop());
+  await command(node, 'sinks pause out');
+  await command(node, 'topics create plant --partitions 2');
+  await command(node, 'produce plant --partition 0', 'a\nb\nc\n');
+  await command(node, 'produce plant --partition 1', 'x\ny\nz\n');
+  await untilView(node.broker, 'out', { state: 'paused', lag: 6 });
+  for (const selection of ['', ' --topic plant'])
+    expect(await command(node, `sinks reset out --to offset:2${selection}`)).toContain(
+      'offset:2 needs exactly one partition, but 2 are selected',
+    );
+  expect(await command(node, 'sinks reset out --to offset:2 --partition 1')).toMatch(
+    /AFTER\nplant +1 +0 +2\n$/,
+  );
+  await command(node, 'sinks resume out');
+  await eventually(() => expect(endpoint.values.toSorted()).toEqual(['a', 'b', 'c', 'z']));
+});
+
 it('deletes the pause with the cursors', async () => {
   const { path, toml } = await setUp();
   const node = await startHub(path, SMALL + toml);
