@@ -35,7 +35,7 @@ export { CacheFiles } from './files/cache-files.ts';
 export { isMemberDirectory, type NodeIdentity } from './files/data-directory.ts';
 export { refuseForeignDirectory } from './files/directory-owner.ts';
 export { type FileSystem, nodeFileSystem, type OpenFile } from './files/file-system.ts';
-export type { FormatFeature } from './files/format-features.ts';
+export { type FormatFeature, UNTRACKED_FEATURES } from './files/format-features.ts';
 export { readLogEnds } from './files/log-ends.ts';
 export { asFields } from './files/metadata-file.ts';
 export { listTopicDirectories } from './files/topic-directories.ts';

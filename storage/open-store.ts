@@ -141,7 +141,10 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     const nodeFile = new CoalescedWork(() =>
       writeIdentity(fileSystem, directory, { ...identity, features: features.listed }, false),
     );
-    const features: FormatFeatures = new FormatFeatures(identity.features ?? [], () => nodeFile.run());
+    const features: FormatFeatures = new FormatFeatures(
+      [...(identity.features ?? []), ...(options.formatFeatures ?? [])],
+      () => nodeFile.run(),
+    );
     const topics = new TopicDirectories(fileSystem, directory, log);
     const { disk } = logDirs.main;
     const placement: LocalPlacement = new LocalPlacement({

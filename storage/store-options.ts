@@ -4,6 +4,7 @@ import type { BacklogGuard } from './backlog-guard.ts';
 import type { Clock, Logger, Random } from './base/environment.ts';
 import { FULL_COMPACTION_MAP_BYTES, FULL_TAIL_CACHE_BYTES } from './base/memory-scale.ts';
 import type { FileSystem } from './files/file-system.ts';
+import type { FormatFeature } from './files/format-features.ts';
 import type { IndexDatabase } from './indexes/database.ts';
 import type { LogDirConfig } from './log-dirs/log-dir.ts';
 import type { SharedVolume } from './volume/shared-volume.ts';
@@ -25,6 +26,8 @@ export interface LogStoreOptions {
   readonly log: Logger;
   /** Called once the directory is locked and known to be this node's, before any write. A rejection aborts the open. */
   readonly onOwned?: () => Promise<void>;
+  /** Added to the features that `node.json` lists. */
+  readonly formatFeatures?: readonly FormatFeature[];
   /** A single node's partition counts, by topic. Called before `onOwned`, and only to rebuild `volumes.json`. */
   readonly partitionCounts?: () => Promise<ReadonlyMap<string, number>>;
   /** Replaces node:fs, for tests. */

@@ -7,31 +7,19 @@ import type { Cluster } from '../port/index.ts';
 export const FEATURE_LEVEL = 11;
 
 /** The lowest level at which a node runs. Its features need no gate. */
-export const FEATURE_LEVEL_MIN = 10;
+export const FEATURE_LEVEL_MIN = 11;
 
 /** The level that each later feature needs, with a comment on what an older node would do. */
 export const FEATURE_LEVELS = {
   /** An older node would give a customer's client a second session under its unqualified ID, and another shared group. */
   'customer-names': 11,
-  /** An older coordinator would neither open nor cancel a device's deferred queue. */
-  'deferred-queues': 11,
-  /** An older node refuses a bridge's view with `undismissed`. */
-  'bridge-losses': 11,
-  /** An older node would cancel the redrive of a sink's dead-lettered record, and count it as lost when it leaves the log. */
-  'sink-dead-letters': 11,
-  /** An older node refuses a sink's view with `filtered`, `waiting` or the kind `parquet`. */
-  'sink-files': 11,
-  /** An older node would release or send back more records than a request names. */
-  'named-records': 11,
 } as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;
 
-export const levelAllows = (level: number, feature: Feature): boolean => level >= FEATURE_LEVELS[feature];
-
 /** False while the feature must wait for `polylog cluster upgrade`. Always true on a single node. */
 export function allowsFeature({ multiNode }: Pick<Cluster, 'multiNode'>, feature: Feature): boolean {
-  return multiNode === undefined || levelAllows(multiNode.featureLevel(), feature);
+  return multiNode === undefined || multiNode.featureLevel() >= FEATURE_LEVELS[feature];
 }
 
 /** Ends every message about a feature that needs a higher level. */

@@ -156,19 +156,6 @@ export interface Hub extends Security {
     onScarce(listener: () => void): () => void;
   };
 
-  /**
-   * Makes releases without the feature refuse this data directory, at the latest from the next clean stop. Call it for
-   * loaded state too, because a restore or a crash can leave the state without the mark.
-   */
-  markFormat?(
-    feature:
-      | 'customer-names'
-      | 'deferred-queues'
-      | 'sink-dead-letters'
-      | 'aedes-expiries'
-      | 'picked-dead-letters',
-  ): void;
-
   cursor(): RecordCursor;
 
   /** Allocates room for the encoded records and for their staged source. */

@@ -133,8 +133,6 @@ export class AedesState {
         return;
       }
       case KIND.EXPIRY: {
-        // Release 0.11.0 would keep the record while it uses the session, which would then expire after the next upgrade.
-        if (value !== null) this.hub.markFormat?.('aedes-expiries');
         if (this.#table !== undefined) return;
         const { clientId } = readClientKey(key);
         if (value === null) this.expiries.delete(clientId);

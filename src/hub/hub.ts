@@ -29,14 +29,7 @@ import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import { createMemoryBudget, type MemoryBudget } from '../../storage/base/memory-budget.ts';
 import { partitionOfKey } from '../../storage/base/murmur2.ts';
 import { delay } from '../../storage/base/timeout.ts';
-import {
-  BatchCursor,
-  CacheFiles,
-  type FormatFeature,
-  Histogram,
-  type LogStore,
-  type MetaStore,
-} from '../../storage/index.ts';
+import { BatchCursor, CacheFiles, Histogram, type LogStore, type MetaStore } from '../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../config/broker-config.ts';
 import type { AvailableMemory } from '../config/memory.ts';
 import { PartlyAppliedError } from '../config/partly-applied.ts';
@@ -300,11 +293,6 @@ export class LocalHub implements Hub {
     this.validation = new SchemaValidation(this, (mqttTopic) =>
       bindingOfMqttTopic(mqttTopic, options.live.defaults.schemaBindings),
     );
-  }
-
-  markFormat(feature: FormatFeature): void {
-    // After a failure, the next write of node.json lists the feature.
-    this.#store.requireFormat(feature).catch(() => {});
   }
 
   histogram(): Histogram {

@@ -22,6 +22,7 @@ import {
   openMetaStore,
   StorageError,
   UNKNOWN_BACKLOGS,
+  UNTRACKED_FEATURES,
 } from '../../storage/index.ts';
 import { Backups } from '../backup/backups.ts';
 import { TRIAL_NOTICE, withoutOutputs } from '../backup/outputs.ts';
@@ -50,6 +51,7 @@ export async function openSingleNode(
   // The log store opens first, because it locks and validates the data directory.
   const store = await openLogStore({
     directory: dataDirectory,
+    formatFeatures: UNTRACKED_FEATURES,
     onOwned: async () => {
       openedMetaStore ??= await openCheckedMetaStore(config, environment.log);
       await requireTopicDirectories(openedMetaStore, dataDirectory);

@@ -1,5 +1,14 @@
 // The format features that a data directory uses. `node.json` lists them, so that a release without one refuses it.
 
+/** A single node lists these at its start, whether it uses them or not. That keeps out the releases before 0.12.0. */
+export const UNTRACKED_FEATURES = [
+  'customer-names',
+  'deferred-queues',
+  'sink-dead-letters',
+  'aedes-expiries',
+  'picked-dead-letters',
+] as const;
+
 export const FORMAT_FEATURES = [
   'compression',
   'volumes',
@@ -7,11 +16,7 @@ export const FORMAT_FEATURES = [
   'trial',
   'erasure',
   'customers',
-  'customer-names',
-  'deferred-queues',
-  'sink-dead-letters',
-  'aedes-expiries',
-  'picked-dead-letters',
+  ...UNTRACKED_FEATURES,
 ] as const;
 
 export type FormatFeature = (typeof FORMAT_FEATURES)[number];

@@ -94,25 +94,6 @@ it('sends one dead letter back through each node, and remembers it when its coor
   await expect.poll(queue).toMatchObject({ deadLetters: 2, backlog: 3 });
 });
 
-it('offers to send all dead letters back before the upgrade is finished', async () => {
-  await cluster.lowerFeatureLevel();
-  await ui.open('queues', { queue: 'jobs' });
-  await ui.ask('Send dead letters back');
-  await ui.click('Send dead letters back');
-  await ui.sees('Nothing was sent back.');
-  await confirmWithResult('Send all back, including new ones', 'Sent 2 records back.');
-});
-
-it('says that a release includes later records before the upgrade is finished', async () => {
-  endpoint.answer = () => 422;
-  await append('orders', 'd');
-  await ui.open('sinks');
-  await ui.ask('Release');
-  await ui.sees('includes records that are held later');
-  await ui.confirm('Release');
-  await expect.poll(sink).toMatchObject({ givenUp: 2 });
-});
-
 it('lets the owner shorten a retention that a leader cannot preview', async () => {
   const { hub } = cluster.leaderOf('jobs').broker;
   const preview = vi.spyOn(hub.topics.partition('jobs', 0), 'previewStart');

@@ -1,6 +1,3 @@
-// A device is added while another user's persistent session has its name as the client ID.
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { crashImageOf, expectCommands, type Fleet, POLL, startFleet } from '../end-to-end/added-fleet.ts';
 import { publish, subscribe } from '../helpers/mqtt-operations.ts';
@@ -169,5 +166,4 @@ test('the commands arrive after a crash, without mqtt.keep_commands and with man
   await fleet.command('b-2', 'first');
   const restarted = await startFleet(crashImageOf(fleet), 'keep_commands = false');
   await expectWaiting(restarted, 'b-2', false, 'first');
-  expect(readFileSync(join(restarted.directory, 'data/node.json'), 'utf8')).toContain('deferred-queues');
 });

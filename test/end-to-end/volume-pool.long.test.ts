@@ -8,6 +8,7 @@ import { restoreBackup } from '../../src/backup/restore.ts';
 import { checkMachine } from '../../src/config/host-checks.ts';
 import { readConfig } from '../../src/config/load.ts';
 import { METRICS } from '../../src/metrics/definitions.ts';
+import { usedFeatures } from '../helpers/format-features.ts';
 import { startHub, type TestHub } from '../helpers/hub.ts';
 import { hubConfigText, temporaryDirectory } from '../helpers/hub-process.ts';
 import { runLog } from '../helpers/inspect.ts';
@@ -31,7 +32,7 @@ const POOL = BASE + volume('cold') + volume('warm');
 let directory: ReturnType<typeof temporaryDirectory>;
 let hub: TestHub;
 const at = (...names: string[]): string => join(directory.path, ...names);
-const features = (): string[] => JSON.parse(readFileSync(at('data', 'node.json'), 'utf8')).features;
+const features = (): string[] => usedFeatures(at('data'));
 const volumesOf = (topic: string) =>
   hub.broker.hub.topics.get(topic)!.partitions.map((partition) => hub.broker.hub.logDirs.nameOf(partition));
 const create = (topic: string, partitions: number, volumes?: string) =>

@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { FEATURE_LEVEL_MIN } from '../../protocols/cluster/feature-level.ts';
+import { FEATURE_LEVEL } from '../../protocols/cluster/feature-level.ts';
 import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
 import { initializeCluster, type MemberConfig } from '../../src/cluster/metadata/initialize.ts';
@@ -182,10 +182,10 @@ export class TestCluster {
     this.etcd.revokeLease(entry.leaseId!);
   }
 
-  /** Sets the level of a cluster that was upgraded from the last release, before `polylog cluster upgrade`. */
+  /** Sets the previous level, which an upgraded cluster has until `polylog cluster upgrade`. */
   async lowerFeatureLevel(): Promise<void> {
     const [key, entry] = [...this.etcd.entries].find(([key]) => /^\/polylog\/[^/]+\/cluster$/.test(key))!;
-    const value = JSON.stringify({ ...JSON.parse(entry.value!), featureLevel: FEATURE_LEVEL_MIN });
+    const value = JSON.stringify({ ...JSON.parse(entry.value!), featureLevel: FEATURE_LEVEL - 1 });
     this.etcd.transact({ compare: [], put: [{ key, value }], delete: [], leaseId: undefined });
     await this.settled();
   }

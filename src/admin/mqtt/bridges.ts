@@ -1,7 +1,6 @@
 // The routes that list and reset the bridges to other MQTT brokers, and dismiss their losses.
 
 import * as z from 'zod';
-import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type { BridgeView, MqttBridgeAdmin } from '../../../protocols/port/index.ts';
 import { countLost } from '../../../protocols/records/losses.ts';
 import { cursorResetBody, cursorResetResult, resetCursors, selectTopics } from '../groups/cursor-reset.ts';
@@ -159,7 +158,7 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
         };
         return {
           ...fields,
-          ...(allowsFeature(hub.cluster, 'bridge-losses') && { undismissed }),
+          undismissed,
           error: view.error ?? null,
           notes: [...notesOf(view)],
         };

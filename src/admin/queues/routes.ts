@@ -8,7 +8,6 @@ import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { encodeCursor, invalidCursorError, nameQuery, pageQuery, paginate } from '../http/paging.ts';
-import { requireFeature } from '../http/require-feature.ts';
 import { errorResponses, integerQuery } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import {
@@ -245,7 +244,7 @@ export function queueRoutes(server: HttpServer, { hub }: AdminTarget): void {
   });
 
   server.post('/api/v1/queues/:queue/given-up::redrive', {
-    config: { role: 'operator', errorCodes: ['conflict', 'limit_reached', 'not_found', 'not_ready'] },
+    config: { role: 'operator', errorCodes: ['limit_reached', 'not_found', 'not_ready'] },
     bodyLimit: DISMISSAL_BYTES_MAX,
     schema: {
       operationId: 'redriveQueueRecords',
@@ -257,7 +256,6 @@ export function queueRoutes(server: HttpServer, { hub }: AdminTarget): void {
     },
     handler: async ({ principal, params: { queue }, body }) => {
       requireAccess(hub.access, principal, 'read', 'group', queue);
-      requireFeature(hub, 'named-records', 'Sending named records back');
       return unwrap(await hub.queues.ask('redrive', queue, { countMax: REDRIVE_COUNT_MAX, only: body }));
     },
   });

@@ -1,7 +1,6 @@
 // Routes that list, test, flush, pause, reset, release and delete sinks.
 
 import * as z from 'zod';
-import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type { SinkHold, SinkPosition } from '../../../protocols/port/index.ts';
 import { cursorResetBody, cursorResetResult, resetCursors, selectTopics } from '../groups/cursor-reset.ts';
 import { partitionKey, RESET_BODY_BYTES_MAX } from '../groups/reset-target.ts';
@@ -9,7 +8,6 @@ import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
-import { requireFeature } from '../http/require-feature.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
@@ -34,7 +32,7 @@ const sinkSchema = z
     lag: count.nullable().meta({
       description: 'Offsets still to be read, including filtered records. Null until the sink has started.',
     }),
-    waiting: count.optional().meta({
+    waiting: count.meta({
       description: "The part of `lag` that waits for a Parquet sink's next file, which is not due yet.",
     }),
     written: count,
@@ -53,7 +51,7 @@ const sinkSchema = z
     looped: count.meta({
       description: 'Records that a Kafka sink omitted because they came from its target.',
     }),
-    filtered: count.optional().meta({ description: 'Records that did not match `where`.' }),
+    filtered: count.meta({ description: 'Records that did not match `where`.' }),
     held: count.meta({
       description: 'Rejected records that wait for the target to accept another.',
     }),
@@ -158,7 +156,7 @@ const holdSchema = z.strictObject({
   topic: z.string(),
   partition: count,
   offset: count,
-  endOffset: count.optional().meta({ description: 'The offset after the last held record.' }),
+  endOffset: count.meta({ description: 'The offset after the last held record.' }),
   records: count,
 });
 
@@ -166,7 +164,7 @@ const releaseBody = z
   .strictObject({
     ...cursorResetBody.pick({ topics: true, dryRun: true }).shape,
     partitions: z
-      .array(holdSchema.partial({ records: true }))
+      .array(holdSchema.partial({ endOffset: true, records: true }))
       .min(1)
       .optional()
       .meta({
@@ -248,12 +246,8 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     },
     handler: ({ principal, query }) => {
       requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
-      const isUpgraded = allowsFeature(hub.cluster, 'sink-files');
-      // Until the upgrade, a Parquet sink does not start, and the list of problems says so.
-      const sinks = (target.sinks?.list() ?? []).filter(({ kind }) => isUpgraded || kind !== 'parquet');
-      const items = sinks.map(({ lastRejection, filtered, waiting, ...sink }) => ({
+      const items = (target.sinks?.list() ?? []).map(({ lastRejection, ...sink }) => ({
         ...sink,
-        ...(isUpgraded && { filtered, waiting }),
         // The target's reason can quote the record.
         lastRejection:
           lastRejection && hub.access.allows(principal, 'read', 'topic', lastRejection.topic)
@@ -368,8 +362,6 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
       requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
       for (const topic of topics ?? []) requireAccess(hub.access, principal, 'read', 'topic', topic);
       const selected = new Set(selectPositions(target, name, topics).map(({ partition }) => partition));
-      if (named?.some(({ endOffset }) => endOffset !== undefined))
-        requireFeature(hub, 'named-records', 'Releasing named records');
       const ends =
         named && new Map(named.map((row) => [partitionKey(row), row.endOffset ?? Number.POSITIVE_INFINITY]));
       const endOf = ({ partition, endOffset }: SinkHold) =>
@@ -391,13 +383,7 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
         } = hold;
         const endOffset = Math.min(endOf(hold), hold.endOffset);
         const records = Math.min(hold.records, endOffset - offset);
-        return {
-          topic,
-          partition,
-          offset,
-          records,
-          ...(allowsFeature(hub.cluster, 'named-records') && { endOffset }),
-        };
+        return { topic, partition, offset, records, endOffset };
       });
       return { name, dryRun, partitions };
     },

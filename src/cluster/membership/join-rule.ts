@@ -17,7 +17,7 @@ import { liveKey } from '../metadata/records.ts';
 import { LEASE_EXPIRY_MARGIN_MS } from './admission.ts';
 
 /** The oldest release from which a running cluster upgrades. */
-const OLDEST_PEER_RELEASE = '0.11.0';
+const OLDEST_PEER_RELEASE = '0.12.0';
 const STOP_ADVICE = 'or stop all nodes and then start them with this release';
 
 /**

@@ -1,6 +1,5 @@
 // The keys and JSON values in etcd that describe the cluster, its nodes and its deleted topics.
 
-import { type Feature, levelAllows } from '../../../protocols/cluster/feature-level.ts';
 import type { Endpoint, NodeCondition } from '../../../protocols/port/index.ts';
 import type { MetaCondition } from '../../../storage/index.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
@@ -39,10 +38,6 @@ export const tombstoneKey = (topicId: string): string => `deleted/${topicId}`;
 
 export const cachedFeatureLevel = (metadata: ClusterStore): number =>
   (metadata.cached(CLUSTER_KEY)?.value as ClusterRecord | undefined)?.featureLevel ?? 0;
-
-/** False while the feature must wait for `polylog cluster upgrade`. */
-export const metadataAllows = (metadata: ClusterStore, feature: Feature): boolean =>
-  levelAllows(cachedFeatureLevel(metadata), feature);
 
 /** Keeps a transaction below etcd's limit of 128 conditions and 128 operations. */
 export const PARTITIONS_PER_TRANSACTION = 100;

@@ -97,12 +97,8 @@ function summarize(changes: readonly OffsetChange[]): string {
     const moves = changes.filter(
       ({ before, after }) => before !== null && after !== null && sign * (after - before) > 0,
     );
-    // A node of an earlier release does not count.
-    const count = moves.reduce(
-      (sum, { before, after, records }) => sum + (records ?? Math.abs(after! - before!)),
-      0,
-    );
-    return `${moves.some(({ isEstimate = true }) => isEstimate) ? 'up to ' : ''}${plural(count, 'record')}`;
+    const count = moves.reduce((sum, { records }) => sum + records!, 0);
+    return `${moves.some(({ isEstimate }) => isEstimate) ? 'up to ' : ''}${plural(count, 'record')}`;
   }
   const fresh = changes.filter(({ before, after }) => before === null && after !== null).length;
   const unchanged = changes.filter(({ after }) => after === null).length;

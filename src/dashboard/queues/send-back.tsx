@@ -1,11 +1,10 @@
 // Sends a queue's failed jobs back to its workers: those that the dialog has shown, and no later ones.
 import type { QueueDetail, Redriven } from '../../admin/queues/schemas.ts';
 import type { Commit } from '../api/changes.ts';
-import { ApiError, get, path } from '../api/client.ts';
+import { get, path } from '../api/client.ts';
 import type { Position } from '../api/types.ts';
 import { formatCount, plural } from '../format/numbers.ts';
 import { Confirm } from '../ui/confirm.tsx';
-import { Confirmation } from '../ui/form.tsx';
 import { inRequests, listGivenUp, nameOf } from './undelivered.tsx';
 
 interface Selection extends Partial<Pick<QueueDetail, 'deadLetters' | 'deadLetterRange'>> {
@@ -18,26 +17,12 @@ export function SendBack({ queue: { name, deadLetterTopic } }: { queue: QueueDet
     ...(await get<QueueDetail>(url)),
     records: await listGivenUp(url),
   });
-  /** Below feature level 11, a cluster refuses to send back named records. */
-  function offerAll(error: unknown): Confirmation {
-    if (!(error instanceof ApiError && error.status === 409)) throw error;
-    return new Confirmation({
-      label: 'Send all back, including new ones',
-      effect: (
-        <p>
-          Nothing was sent back. Until <code>polylog cluster upgrade</code> has run, the queue can only send
-          all its failed records back, including those that have failed since this dialog opened.
-        </p>
-      ),
-      run: (commit) => commit('POST', path`queues/${name}/dead-letters:redrive`),
-    });
-  }
   return (
     <Confirm
       label={deadLetterTopic ? 'Send dead letters back' : 'Send given-up records back'}
       kind="primary"
       preview={select}
-      onConfirm={(commit, selection) => redrive(commit, name, selection).catch(offerAll)}
+      onConfirm={(commit, selection) => redrive(commit, name, selection)}
       report={report}
     >
       {({ records, deadLetters = 0 }: Selection) => (

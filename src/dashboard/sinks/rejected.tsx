@@ -39,12 +39,6 @@ export function Release({ sink }: { sink: string }) {
             once more? Those that the target rejects again go to the dead-letter topic, or are given up if the
             sink has none.
           </p>
-          {partitions.some(({ endOffset }) => endOffset === undefined) && (
-            <p>
-              Until <code>polylog cluster upgrade</code> has run, this{' '}
-              <b>includes records that are held later</b>, up to the moment that you confirm.
-            </p>
-          )}
           <Table rows={partitions} columns={HOLD_COLUMNS} />
         </>
       )}

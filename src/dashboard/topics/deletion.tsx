@@ -44,7 +44,7 @@ export async function describeDeletion(
           config.some((entry) => entry.name === 'retention.ms' && entry.source === 'default'),
       }),
     ).catch((error: unknown) => {
-      // A leader may be down, or run an earlier release. The owner must still be able to change the limit.
+      // A leader may be down. The owner must still be able to change the limit.
       if (error instanceof ApiError && error.status >= 500) return undefined;
       throw error;
     });

@@ -72,11 +72,4 @@ export function advance(
     redriven: replace(queue.definition.redriven, offset),
     picked: Object.keys(picked).length > 0 ? picked : undefined,
   });
-  markPicked(queue);
-}
-
-/** An earlier release would send a picked dead letter back again. */
-export function markPicked({ hub, definition }: Queue): void {
-  if (definition.picked !== undefined && hub.cluster.multiNode === undefined)
-    hub.markFormat?.('picked-dead-letters');
 }

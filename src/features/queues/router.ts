@@ -29,9 +29,6 @@ export interface Providers {
   isConsumerGroup: ((id: string) => boolean) | undefined;
 }
 
-/** A 0.11.0 node omits fields from its views unless the request has this flag. */
-const CURRENT_VIEWS = { knowsRetries: true };
-
 interface Envelope {
   readonly method: keyof Methods;
   readonly queue: string;
@@ -112,7 +109,7 @@ export class Router {
     const reply = await cluster.multiNode.dataPlane.askLeader<Envelope, Reply<Name>>(
       partition,
       'queue.request',
-      () => ({ method, queue, request, ...CURRENT_VIEWS }),
+      () => ({ method, queue, request }),
       waitMs + REQUEST_TIMEOUT_MS,
     );
     return reply ?? UNAVAILABLE;
@@ -169,7 +166,7 @@ export class Router {
         const result = await multiNode.peers.request<object, QueueSummary[] | undefined>(
           nodeId,
           'queue.list',
-          CURRENT_VIEWS,
+          {},
           REQUEST_TIMEOUT_MS,
         );
         return result.failed === undefined ? result.reply : undefined;

@@ -3,7 +3,7 @@
 import type { DeadLetterRange, Partition } from '../../../protocols/port/index.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { sum } from '../../../storage/base/sum.ts';
-import { advance, type Letter, markPicked, parseLetter, pickedIn, positionIn } from './dead-letter-reads.ts';
+import { advance, type Letter, parseLetter, pickedIn, positionIn } from './dead-letter-reads.ts';
 import { FAILED_RECORDS_LISTED_MAX } from './limits.ts';
 import { visitRecords } from './log-reads.ts';
 import type { Queue } from './queue.ts';
@@ -25,7 +25,6 @@ export class WaitingLetters {
 
   constructor(queue: Queue) {
     this.#queue = queue;
-    markPicked(queue);
   }
 
   get count(): number {

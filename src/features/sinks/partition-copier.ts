@@ -1,7 +1,6 @@
 // Copies one partition to a sink's target, in offset order. It keeps only an offset between attempts, and reads the
 // log again for each, so an outage of any length takes no memory.
 
-import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type {
   Hub,
   LossCounts,
@@ -695,15 +694,7 @@ export class PartitionCopier {
     const isReported = record.offset < this.#reportedEnd;
     if (topic !== undefined && !isReported)
       await writeDeadLetter(hub, topic, { sink: options.name, source: this.partition, record, reason });
-    if (topic !== undefined && hub.cluster.multiNode === undefined) hub.markFormat?.('sink-dead-letters');
-    if (topic === undefined || allowsFeature(hub.cluster, 'sink-dead-letters'))
-      this.undelivered.add(
-        record.offset,
-        error.summary,
-        this.#context.isAtGivenUpLimit(),
-        topic !== undefined,
-      );
-    else if (!isReported) this.undelivered.forgottenLetterCount++;
+    this.undelivered.add(record.offset, error.summary, this.#context.isAtGivenUpLimit(), topic !== undefined);
     await this.#storeUndelivered(writer);
     writer.giveUp?.(record.offset);
     await this.#jumpTo(writer, record.offset + 1);

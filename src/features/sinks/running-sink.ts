@@ -1,7 +1,6 @@
 // One sink for one period of ownership and one configuration. It runs a copier per partition and stores their cursors.
 // The copiers of a paused sink send nothing, but still account for its positions and undelivered records.
 
-import { allowsFeature, UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type {
   ForwarderName,
   Hub,
@@ -323,8 +322,6 @@ export class RunningSink {
     for (let failures = 1; !this.#stopping.isCancelled; failures++) {
       try {
         await initializeCursors(hub, options, table, counted);
-        if (options.target.kind === 'parquet' && !allowsFeature(hub.cluster, 'sink-files'))
-          throw new Error(`A Parquet sink needs a higher feature level; ${UPGRADE_ADVICE}.`);
         const writer = await services.createWriter({
           ...writerContext(hub, options, services, table),
           pause: (delayMs) => this.#attempts.pause(delayMs),

@@ -1,11 +1,9 @@
 // MQTT 5 clients of an aedes broker on the hub's store.
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { describe, expect, it, vi } from 'vitest';
 import { AedesState } from '../../../src/aedes/aedes-state.ts';
 import { connect, publish, publishPacket, subscribe, subscribeWith } from '../../helpers/mqtt-operations.ts';
-import { temporaryDirectory } from '../hub/hub-fixture.ts';
 import { interceptStateWrites, openHub, startBroker } from './aedes-application.ts';
 
 const HOUR = 3600;
@@ -221,16 +219,6 @@ describe('a session', () => {
     await publish(resumed, 'plant/own');
     await send(second, 'live');
     expect(await resumed.expect('publish')).toMatchObject(identified('live'));
-  });
-
-  it('keeps release 0.11.0 out, which would resume it without renewing its expiry', async () => {
-    const directory = temporaryDirectory();
-    const broker = await startBroker(await openHub(directory));
-    const nodeFile = () => readFileSync(join(directory, 'node.json'), 'utf8');
-    await broker.addOfflineDevice('mqtt-3');
-    expect(nodeFile()).not.toContain('aedes-expiries');
-    await addSession(broker, 'device');
-    await expect.poll(nodeFile).toContain('aedes-expiries');
   });
 
   it('is read from the fixture', async () => {

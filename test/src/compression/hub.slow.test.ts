@@ -3,6 +3,7 @@ import fs from 'node:fs';
 import { join } from 'node:path';
 import { connect, connectAsync } from 'mqtt';
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import { usedFeatures } from '../../helpers/format-features.ts';
 import { startHub, type TestHub } from '../../helpers/hub.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { inspect, runLog } from '../../helpers/inspect.ts';
@@ -29,7 +30,6 @@ const source = join(root.path, 'source');
 let hub: TestHub;
 
 const getJson = async (path: string) => (await fetch(`${hub.adminUrl}/api/v1/${path}`)).json();
-const nodeFile = (data: string) => JSON.parse(fs.readFileSync(join(data, 'node.json'), 'utf8'));
 
 function segmentOf(data: string, topic: string): string {
   const directory = join(data, 'topics', topic, '0');
@@ -91,7 +91,7 @@ it('is on by default, except for a topic that opts out, and the API and metrics 
 
 it('a restored backup is still compressed, and serves Kafka and an MQTT session’s backlog', async () => {
   const data = await restore('restored');
-  expect(nodeFile(data)).toMatchObject({ formatVersion: 5, features: ['compression'] });
+  expect(usedFeatures(data)).toEqual(['compression']);
   expect(fs.readFileSync(join(root.path, 'hub.tar'), 'latin1')).toContain(
     '{"formatVersion":3,"features":["compression"],"createdAt"',
   );
@@ -115,12 +115,12 @@ it('log decompress restores the original bytes, time and format features', async
   expect(dryRun.out).toContain('would decompress 1 segment');
   expect(dryRun.err).toContain('retention.bytes');
   expect((await runLog(['decompress', '.', 'plain'], data)).out).toContain('decompressed 0 segments');
-  expect(nodeFile(data).features).toEqual(['compression']);
+  expect(usedFeatures(data)).toEqual(['compression']);
   const startedAtMs = Date.now();
   expect((await runLog(['decompress', '.'], data)).out).toContain('compresses the directory again');
   expect(fs.statSync(segmentOf(data, 'plant')).mtimeMs).toBeLessThan(startedAtMs);
   expect(fs.readFileSync(segmentOf(data, 'plant')).equals(original)).toBe(true);
-  expect(nodeFile(data).features).toEqual([]);
+  expect(usedFeatures(data)).toEqual([]);
   expect(await runLog(['dump', '.', 'plant'], data)).toEqual(dump);
 });
 

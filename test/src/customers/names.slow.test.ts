@@ -1,6 +1,3 @@
-// Each customer has its own client IDs and shared subscriptions, also those that it stored under release 0.11.0.
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { SharedGroups } from '../../../protocols/mqtt/delivery/share/share-groups.ts';
 import { LocalSessions } from '../../../protocols/mqtt/server/standalone/local-sessions.ts';
@@ -230,23 +227,6 @@ test('a single node keeps the sessions and backlogs that it stored under unquali
   await (await startSecureHub(TOML, { directory })).stop();
   hub = await startSecureHub(TOML, { directory });
   await expectOldSessions(site);
-});
-
-test.for(['session', 'group'])('node.json lists the feature once a qualified %s is stored', async (kind) => {
-  const directory = newDirectory();
-  const hub = await startSecureHub(TOML, { directory });
-  onTestFinished(() => hub.stop());
-  const site = new Site(() => [hub.broker]);
-  const features = () => JSON.parse(readFileSync(join(directory, 'data/node.json'), 'utf8')).features;
-  await site.member('backend', 'worker', OLD_FILTER);
-  await subscribe(await site.connect('acme/ann', 'app', { clean: true }), OLD_FILTER);
-  expect(features()).toEqual([]);
-  if (kind === 'group') {
-    const asStored = vi.spyOn(LocalSessions.prototype, 'useOf').mockResolvedValue({ owner: undefined });
-    await site.member('acme/ann', 'node-red', OLD_FILTER).finally(() => asStored.mockRestore());
-  } else await site.connect('acme/ann', 'node-red');
-  await hub.stop();
-  expect(features()).toEqual(['customer-names']);
 });
 
 test('a cluster qualifies nothing until it is upgraded, and then keeps those sessions', async () => {

@@ -1,6 +1,5 @@
 // Applies one device's addition or removal to its client ID. README.md has the invariants.
 import { ANONYMOUS, isDeleted } from '../../../access/principals.ts';
-import { allowsFeature } from '../../../cluster/feature-level.ts';
 import type { Hub } from '../../../port/index.ts';
 import type { DeferredQueues } from '../../delivery/durable/device-queues.ts';
 import type { SessionLimits } from '../../sessions/persistence/session-limits.ts';
@@ -92,8 +91,7 @@ function add(context: Context, store: SessionStore, name: string, start: QueueSt
 /** Whether another user's session has the client ID, and does not get the device's commands. */
 async function needsDeferredQueue({ hub }: Context, store: SessionStore, name: string): Promise<boolean> {
   const owner = store.index.get(name)?.owner;
-  if (!store.index.has(name) || owner?.name === name || !allowsFeature(hub.cluster, 'deferred-queues'))
-    return false;
+  if (!store.index.has(name) || owner?.name === name) return false;
   return !receivesCommands(hub, name, owner, (await store.read(name))?.subscriptions ?? []);
 }
 

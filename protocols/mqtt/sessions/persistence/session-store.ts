@@ -1,6 +1,5 @@
 // Reads and writes persistent sessions in the state table, and keeps the session index up to date.
 
-import { isQualified } from '../../../access/customers.ts';
 import { isDeleted } from '../../../access/principals.ts';
 import type { AppendRejected, Hub, Logger, StateRecord, StateTable } from '../../../port/index.ts';
 import {
@@ -18,7 +17,7 @@ import {
   snapshotIdOf,
 } from '../state-records/delivery-record.ts';
 import type { DeviceStateRecords } from '../state-records/device-state.ts';
-import { filterOfGroup, hasQualifiedName } from '../state-records/group-key.ts';
+import { filterOfGroup } from '../state-records/group-key.ts';
 import { decodeHeld, encodeHeld, encodeOwed, isEmptyHeldRecord } from '../state-records/held-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { decodePositions, encodePositions, mergePositions } from '../state-records/log-positions.ts';
@@ -166,8 +165,6 @@ export class SessionStore {
   /** Device states by client ID in the order of their last write, kept until they are taken. */
   #loadedDevices: Map<string, string> | undefined = new Map();
   #table: SessionTable | undefined;
-  /** Undefined in a cluster, whose feature level keeps older releases out. */
-  #singleNode: Pick<Hub, 'markFormat'> | undefined;
   /** Undefined in a cluster, whose coordinators notice an interrupted connection themselves. */
   #openedStamp: number | undefined;
   #hasBacklogIndex = false;
@@ -237,7 +234,6 @@ export class SessionStore {
   /** Resolves when the state table has been replayed. */
   static async open(hub: Hub, cacheBytes = 0): Promise<SessionStore> {
     const store = new SessionStore(hub, cacheBytes);
-    store.#singleNode = hub;
     store.#table = await hub.stateTable({
       topic: SESSIONS_TOPIC,
       borrowsRecords: true,
@@ -482,10 +478,7 @@ export class SessionStore {
     if (record === undefined) this.applied.delete(name);
     else this.applied.set(name, record.change);
     if (record?.deferredStart === undefined) this.deferredStarts.delete(name);
-    else {
-      this.deferredStarts.set(name, record.deferredStart);
-      this.#singleNode?.markFormat?.('deferred-queues');
-    }
+    else this.deferredStarts.set(name, record.deferredStart);
   }
 
   #applyGroup(filter: string, changed: Partial<GroupValues>): void {
@@ -540,7 +533,6 @@ export class SessionStore {
     const id = idOfKey(key);
     switch (key[0]) {
       case RECORD_KIND.SESSION:
-        if (isQualified(id)) this.#singleNode?.markFormat?.('customer-names');
         this.index.applySession(id, value, offset);
         return;
       case RECORD_KIND.SUBSCRIPTIONS:
@@ -586,7 +578,6 @@ export class SessionStore {
         this.#applyAdded(id, value === null ? undefined : decodeApplied(value));
         return;
       case RECORD_KIND.SHARED:
-        if (hasQualifiedName(id)) this.#singleNode?.markFormat?.('customer-names');
         this.#applyGroup(id, { group: value ? Buffer.from(value) : undefined });
         return;
       case RECORD_KIND.SHARED_CURSORS:

@@ -1,6 +1,6 @@
 // What a restored hub does to the clients and systems that knew the original one.
 import { once } from 'node:events';
-import { cpSync, readFileSync } from 'node:fs';
+import { cpSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 import * as writers from '../../../../src/features/sinks/create-writer.ts';
@@ -11,6 +11,7 @@ import {
   toCursor,
 } from '../../../../src/features/sinks/position.ts';
 import { TargetOutage } from '../../../../src/features/sinks/writer.ts';
+import { usedFeatures } from '../../../helpers/format-features.ts';
 import { brokerConfigOf } from '../../../helpers/hub.ts';
 import { polylog } from '../../../helpers/volume-pool.ts';
 import { sinkToml } from '../../features/sinks/sink-hub.ts';
@@ -75,13 +76,12 @@ it.for(['point', 'archive'])('runs no bridge, sink or backup in the trial of a r
   await expect(polylog(trial.hub, 'backups now')).rejects.toThrow('restored as a trial');
   expect((await run('backups end-trial data', directory)).err).toContain('stop its hub first');
   await trial.stop();
-  const identity = () => JSON.parse(readFileSync(`${directory}/data/node.json`, 'utf8'));
-  expect(identity()).toMatchObject({ formatVersion: 5, features: ['trial'] });
+  expect(usedFeatures(`${directory}/data`)).toEqual(['trial']);
   expect([cloud.connections, database.connections, target.calls]).toEqual([0, 0, calls]);
 
   expect((await run('backups end-trial plain', directory)).exitCode).toBe(1);
   await succeed('backups end-trial data', directory);
-  expect(identity().features).toEqual([]);
+  expect(usedFeatures(`${directory}/data`)).toEqual([]);
   await trial.start();
   await expect.poll(() => Math.min(cloud.connections, database.connections)).toBeGreaterThan(0);
   expect(trial.status.state).toBe('ok');

@@ -2,6 +2,7 @@
 
 import { once } from 'node:events';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { FEATURE_LEVEL } from '../../../../protocols/cluster/feature-level.ts';
 import type { HubPartition } from '../../../../src/hub/partition.ts';
 import { packageVersion } from '../../../../src/package-files.ts';
 import { SHARED_VOLUME_SETTINGS, startCluster, type TestCluster } from '../../../helpers/cluster.ts';
@@ -240,18 +241,20 @@ describe('a replicated cluster', () => {
   it('upgrades only when every node supports the level', async () => {
     await cluster.lowerFeatureLevel();
     expect(await succeed('cluster status')).toMatch(
-      /features +level 10; .*upgrade`, which prevents a downgrade/,
+      new RegExp(`features +level ${FEATURE_LEVEL - 1}; .*upgrade., which prevents a downgrade`),
     );
     const node = JSON.parse(cluster.etcd.entries.get('/polylog/test/node/3')!.value!);
     cluster.etcd.transact({
       compare: [],
-      put: [{ key: '/polylog/test/node/7', value: JSON.stringify({ ...node, featureLevel: 10 }) }],
+      put: [
+        { key: '/polylog/test/node/7', value: JSON.stringify({ ...node, featureLevel: FEATURE_LEVEL - 1 }) },
+      ],
       delete: [],
       leaseId: undefined,
     });
-    await expectRefusal('cluster upgrade', 'do not support feature level 11: 7');
+    await expectRefusal('cluster upgrade', `do not support feature level ${FEATURE_LEVEL}: 7`);
     await succeed('nodes remove 7');
-    expect(await succeed('cluster upgrade')).toContain('from 10 to 11');
+    expect(await succeed('cluster upgrade')).toContain(`from ${FEATURE_LEVEL - 1} to ${FEATURE_LEVEL}`);
     expect(await succeed('cluster upgrade')).toContain('already');
     expect(await succeed('cluster status')).toMatch(/features +level [1-9]\d*\n/);
   });

@@ -1,5 +1,3 @@
-// A sink remembers its rejected records, can send them again, and lists its losses.
-import { readFileSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { CursorTable } from '../../../../src/features/sinks/cursor-table.ts';
 import { Undelivered } from '../../../../src/features/sinks/undelivered.ts';
@@ -45,7 +43,6 @@ async function withRejects(extra = '') {
   const node = {
     endpoint,
     toml,
-    formatFeatures: () => JSON.parse(readFileSync(`${path}/data/node.json`, 'utf8')).features,
     hub: await start(),
     until: (view: object) => untilView(node.hub.broker, 'out', view),
     async restart() {
@@ -64,7 +61,6 @@ it('lists rejected records after a restart, and sends only those again', async (
   const { endpoint } = node;
   await node.restart();
   await node.until({ givenUp: 2, skipped: 2 });
-  expect(node.formatFeatures()).toEqual([]);
   expect(await problemsOf(node.hub)).toContain('2 rejected');
   expect(await get(node.hub, '/metrics')).toContain('sink_given_up_records{sink="out"} 2');
   expect(await command(node.hub, 'sinks given-up out')).toMatch(/plant +0 +1 +.*422.*\nplant +0 +3 /);
@@ -101,7 +97,6 @@ it('reports dead letters instead, across a restart, until they are dismissed', a
   const node = await withRejects('dead_letter_topic = "dead"');
   await node.restart();
   await node.until({ deadLettered: 2, givenUp: 0 });
-  expect(node.formatFeatures()).toEqual(['sink-dead-letters']);
   expect(await dismiss(node.hub, { deadLetters: 1 })).toEqual({ count: 1 });
   expect(await command(node.hub, 'status')).toContain('1 dead-lettered');
   await command(node.hub, 'sinks dismiss out');
@@ -264,16 +259,3 @@ it.each([
     await eventually(async () => expect(await problemsOf(other)).toContain('records: 21 in deleted topics.'));
   },
 );
-
-it('only counts dead letters while an older node could take their records for lost ones', async () => {
-  const endpoint = await startTarget();
-  const cluster = await startCluster({
-    toml: sinkToml('out', endpoint.url, '["plant"]', 'dead_letter_topic = "dead"'),
-  });
-  onTestFinished(() => cluster.stop());
-  await cluster.lowerFeatureLevel();
-  const owner = cluster.node(cluster.node(1).broker.sinks!.ownerOf('out'));
-  await publish(owner.broker.hub, 'plant', VALUES);
-  await untilView(owner.broker, 'out', { written: 3, lag: 0, undismissed: { deadLetters: 2 } });
-  expect(await command(owner, 'sinks redrive out')).toContain(': 0.');
-});

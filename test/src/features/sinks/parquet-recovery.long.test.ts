@@ -1,5 +1,5 @@
 // A Parquet sink through a restore and a failover. test/interop/parquet-faults.ts kills hubs at random.
-import { mkdirSync, readdirSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { DirectoryTarget } from '../../../../src/backup/targets/directory.ts';
@@ -10,7 +10,7 @@ import { kafkajsOn } from '../../../helpers/kafka-clients.ts';
 import { rowsOf } from '../../../helpers/parquet-files.ts';
 import { eventually } from '../../../helpers/wait.ts';
 import { captureCommand } from '../../cli/run-command.ts';
-import { publish, reloadSinks } from './sink-hub.ts';
+import { publish } from './sink-hub.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
 
@@ -89,22 +89,6 @@ it('lets the original continue after a restored copy has written its waiting rec
   await command(original, advice);
   await flush(original);
   expect(await values()).toEqual([1, 2, 3, 4]);
-});
-
-it('starts in a cluster only after its upgrade', async () => {
-  const { lake, toml, values } = setUp();
-  const cluster = await startCluster({ toml: SMALL });
-  onTestFinished(() => cluster.stop());
-  await cluster.lowerFeatureLevel();
-  const node = cluster.node(1);
-  await publish(node.broker.hub, 'plant', ['1']);
-  for (const { broker } of cluster.nodes) await reloadSinks(broker, toml);
-  await eventually(async () => expect(await command(node, 'status')).toContain('higher feature level'));
-  expect(await command(node, 'sinks flush lake')).toContain('higher feature level');
-  expect(readdirSync(lake)).toEqual([]);
-  await command(node, 'cluster upgrade');
-  await flush(node);
-  expect(await values()).toEqual([1]);
 });
 
 it('omits aborted transactions, and keeps the rows of a topic that is created again', async () => {
