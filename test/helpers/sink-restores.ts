@@ -91,6 +91,18 @@ export class Hubs {
     await eventually(() => equal(partition.lastStableOffset, partition.highWatermark));
   }
 
+  /** Commits a transaction, with one backup while it is open, and one between its decision and its marker. */
+  async backUpAroundDecision(n: number, open: string, decided: string): Promise<void> {
+    const partition = this.#hub!.broker.hub.topics.partition('plant', 0)!;
+    const { endTransaction } = partition;
+    partition.endTransaction = async (end) => {
+      partition.endTransaction = endTransaction;
+      await this.backUp(decided);
+      return partition.endTransaction(end);
+    };
+    await this.transact(n, () => this.backUp(open));
+  }
+
   async run(line: string): Promise<void> {
     const { exitCode, err } = await this.#capture(line);
     equal(exitCode, 0, err);
@@ -148,6 +160,11 @@ const newerBackup = (option: string) => async (hubs: Hubs) => {
 
 /** The first copy aborts a transaction that is committed in the newer backup. */
 const openTransaction = (mode?: 'absent') => async (hubs: Hubs) => {
+  async function resetIfUnwritten(): Promise<void> {
+    if (mode === undefined) return;
+    await hubs.expectRefusal(/offsets 1 to 1 of plant-0 may have been written/);
+    await hubs.run('sinks reset out --to shift:0');
+  }
   await hubs.write(1);
   await hubs.start('original', mode);
   await hubs.transact(2, () => hubs.backUp('older'));
@@ -158,14 +175,12 @@ const openTransaction = (mode?: 'absent') => async (hubs: Hubs) => {
     ['second', 4],
   ] as const) {
     await hubs.restore('older', name);
+    if (name === 'second') await resetIfUnwritten();
     await hubs.transact(next);
     await hubs.write();
   }
   await hubs.restore('newer', 'third');
-  if (mode === 'absent') {
-    await hubs.expectRefusal(/offsets 1 to 1 of plant-0 may have been written/);
-    await hubs.run('sinks reset out --to shift:0');
-  }
+  await resetIfUnwritten();
   await hubs.write(5);
   await hubs.expectValues(range(1, 5));
 };
@@ -176,6 +191,20 @@ export const RESTORE_SCENARIOS: Record<string, (hubs: Hubs) => Promise<void>> = 
   'writes each record once if those restores skip no offsets': newerBackup('--skip-offsets 0'),
   'does not repeat a transaction that was open in an older backup': openTransaction(),
   'refuses to skip such a transaction if the original has not written it': openTransaction('absent'),
+
+  async 'refuses to skip a transaction that the newer backup has decided, but not marked'(hubs) {
+    await hubs.write(1);
+    await hubs.start('original', 'absent');
+    await hubs.backUpAroundDecision(2, 'older', 'newer');
+    await hubs.restore('older', 'first');
+    await hubs.transact(3);
+    await hubs.write();
+    await hubs.restore('newer', 'second');
+    await hubs.expectRefusal(/offsets 1 to 1 of plant-0 may have been written/);
+    await hubs.run('sinks reset out --to shift:0');
+    await hubs.write(4);
+    await hubs.expectValues(range(1, 4));
+  },
 
   async 'writes each record once if backups of the original and of its copies alternate'(hubs) {
     await hubs.write(1);
@@ -295,7 +324,7 @@ export const RESTORE_SCENARIOS: Record<string, (hubs: Hubs) => Promise<void>> = 
     await hubs.backUp('of-copy');
     await hubs.restore('of-copy', 'copy-of-copy');
     await hubs.expectRefusal(/offsets 1 to 2 of plant-0 may have been written/);
-    await hubs.run('sinks reset out --to offset:2');
+    await hubs.run('sinks reset out --to offset:2 --topic plant --partition 0');
     await hubs.write(5);
     await hubs.expectValues(range(1, 5));
   },

@@ -48,8 +48,8 @@ export function sharedEnd(
   const common = ours.keys().find((ancestor) => theirs.has(ancestor));
   const [ourEnd = 0, theirEnd = 0] = common === undefined ? [] : [ours.get(common), theirs.get(common)];
   if (bound === 'min')
-    // `other` may have aborted a transaction whose commit is among the records that only `own` has.
-    return ourEnd > theirEnd ? ancestry(other, all, 'stable').get(common!)! : ourEnd;
+    // `other` may have aborted a transaction that `own` commits. The decision precedes the marker, so the ends can be equal.
+    return ourEnd < theirEnd ? ourEnd : (ancestry(other, all, 'stable').get(common!) ?? 0);
   // An unknown link can hide a nearer common ancestor.
   const branch = (ends: Map<History, number>) =>
     [...ends].filter(([each]) => !ours.has(each) || !theirs.has(each));
