@@ -72,7 +72,7 @@ export async function restorePoint(
         logDirectories: logs.directories,
       };
     },
-    { repository, manifest },
+    { repository, manifest, generation: point.generation },
   );
   return manifest;
 }

@@ -7,7 +7,7 @@ import { nodeFileSystem } from '../../storage/index.ts';
 import { emptyInspectionTotals, type Finding, Findings, verifyLog } from '../../storage/inspect/index.ts';
 import { readArchive } from './archive.ts';
 import { type BackupDescription, featuresOf } from './format.ts';
-import { findLatestLogins } from './ledger/latest-logins.ts';
+import { findLatestLogins, loginsOf } from './ledger/latest-logins.ts';
 import { applyLedger, type LedgerOutcome } from './ledger/restore.ts';
 import { ARCHIVE_LOGINS, applyLogins, type LoginOutcome } from './ledger/restore-logins.ts';
 import { readOutputNames } from './outputs.ts';
@@ -67,7 +67,7 @@ export async function restoreInto(
   writeLogs: (
     target: RestoreTarget,
   ) => Promise<{ description: BackupDescription; logDirectories: Iterable<string> }>,
-  point?: { readonly repository: Repository; readonly manifest: Manifest },
+  point?: { readonly repository: Repository; readonly manifest: Manifest; readonly generation: string },
 ): Promise<BackupDescription> {
   const target = await RestoreTarget.open(path.resolve(dataDirectory), options.volumes);
   try {
@@ -85,12 +85,22 @@ export async function restoreInto(
       options.onSkipped?.(count);
       return count;
     });
-    const { metadata, outcome } = await applyLedger(description, point?.repository);
-    const latest = point ? await findLatestLogins(point.repository, point.manifest) : ARCHIVE_LOGINS;
-    const logins = applyLogins(metadata, latest, options);
+    const latest = point
+      ? await findLatestLogins(point.repository, {
+          ...point.manifest,
+          generation: point.generation,
+          ownLogins: loginsOf(description.metadata),
+        })
+      : ARCHIVE_LOGINS;
+    const logins = applyLogins(description.metadata, latest, options);
+    const { metadata, outcome } = await applyLedger(
+      { ...description, metadata: logins.metadata },
+      point?.repository,
+      logins.isUnchanged,
+    );
     await writeRestoredMetadata(
       target.metaDirectory,
-      { ...description, metadata: logins.metadata },
+      { ...description, metadata },
       gaps,
       openTransactions,
       options.acceptsShorterRetention,

@@ -23,6 +23,7 @@ import { describeUnreadable, READS_MAX } from './objects.ts';
 const UNRECORDED = 'a point was written without a record of them, as by release 0.11.0';
 const OUTDATED = 'the target has lost the latest record of them';
 const ROLLED_BACK = "the hub's metadata went back in time after this point";
+const FORKED = 'the stored logins are older than the point, and may be those of another copy of the hub';
 
 export interface LatestLogins {
   /** Undefined if the target has none that are later than the point. */
@@ -31,12 +32,26 @@ export interface LatestLogins {
   readonly version: LoginVersion | undefined;
   /** Why later changes may be missing. */
   readonly doubt: string | undefined;
+  /** The entries in which stored logins that are older than the point differ from it. */
+  readonly disputed?: Logins | undefined;
+}
+
+interface RestoredPoint extends Manifest {
+  readonly generation: string;
+  readonly ownLogins: Logins;
+}
+
+interface Head {
+  readonly generation: string;
+  readonly manifest: Manifest;
+  readLogins(): Promise<Logins | undefined>;
 }
 
 interface LedgerState {
   readonly state?: LoginState & { readonly version: LoginVersion };
   readonly newest?: LoginVersion | undefined;
   readonly doubt?: string | undefined;
+  readonly disputed?: Logins | undefined;
 }
 
 export function loginsOf(metadata: BackupDescription['metadata']): Logins {
@@ -53,16 +68,22 @@ export function differences(before: Logins, after: Logins): Logins {
   );
 }
 
-export async function findLatestLogins(repository: Repository, point: Manifest): Promise<LatestLogins> {
+export async function findLatestLogins(repository: Repository, point: RestoredPoint): Promise<LatestLogins> {
   try {
     // The ledger is read last, so that the point of a running hub cannot be ahead of it.
-    const head = await findNewestPoint(repository, point);
-    const { state, newest: version, doubt } = await readState(repository, point);
+    const heads = await readHeads(repository, point);
+    const { state, newest: version, doubt, disputed } = await readState(repository, point, heads);
+    const head = heads.find(({ manifest }) => Date.parse(manifest.createdAt) > Date.parse(point.createdAt));
     const newest = head?.manifest ?? point;
     if (!isAhead(newest, state))
-      return { logins: state?.logins, version, doubt: doubt ?? (point.logins ? undefined : UNRECORDED) };
-    const logins = await head?.readLogins();
-    return { logins, version, doubt: doubt ?? (newest.logins ? OUTDATED : UNRECORDED) };
+      return {
+        logins: state?.logins,
+        version,
+        disputed,
+        doubt: doubt ?? (point.logins ? undefined : UNRECORDED),
+      };
+    const latest = await head?.readLogins();
+    return { logins: latest, version, disputed, doubt: doubt ?? (newest.logins ? OUTDATED : UNRECORDED) };
   } catch (error) {
     return { logins: undefined, version: undefined, doubt: describeProblem(error) };
   }
@@ -74,34 +95,35 @@ function isAhead({ logins, createdAt }: Manifest, state: LedgerState['state']): 
   return state === undefined || Date.parse(createdAt) > state.timeMs;
 }
 
-/** Returns the hub's newest readable point, if it is later than `point`. */
-async function findNewestPoint(
-  repository: Repository,
-  point: Manifest,
-): Promise<{ readonly manifest: Manifest; readLogins(): Promise<Logins | undefined> } | undefined> {
+/** Returns the newest point of each of the hub's generations, if it is readable. The latest comes first. */
+async function readHeads(repository: Repository, point: Manifest): Promise<Head[]> {
   const skip = (error: unknown): undefined => void describeProblem(error);
-  const heads = Array.from(byGeneration(await repository.listPoints()).values(), (points) => points.at(-1)!)
+  const names = Array.from(byGeneration(await repository.listPoints()).values(), (points) => points.at(-1)!)
     .filter(({ generation }) => hubTagOf(generation) === hubTag(point.clusterId))
-    .filter(({ timeMs }) => timeMs > Date.parse(point.createdAt))
     .sort((a, b) => b.timeMs - a.timeMs);
-  for (const name of heads) {
+  const heads: Head[] = [];
+  for (const name of names) {
     const manifest = await repository.readManifest(name).catch(skip);
     if (manifest === undefined) continue;
     const read = async (): Promise<Logins> => {
       const { metadata } = await repository.readCatalog(name.generation, manifest.catalog);
       return new Map([...metadata.entries].filter(([key]) => isLoginKey(key)));
     };
-    return { manifest, readLogins: () => read().catch(skip) };
+    heads.push({ generation: name.generation, manifest, readLogins: () => read().catch(skip) });
   }
-  return undefined;
+  return heads;
 }
 
 /** Falls back to older objects if the newest are unreadable. */
-async function readState(repository: Repository, point: Manifest): Promise<LedgerState> {
+async function readState(
+  repository: Repository,
+  point: RestoredPoint,
+  heads: readonly Head[],
+): Promise<LedgerState> {
   let listed = await listLoginObjects(repository, point.clusterId);
   let result: LedgerState = {};
   for (let reads = 0; reads < READS_MAX; reads++) {
-    result = await mergeEras(repository, listed, point.logins ?? NO_LOGINS);
+    result = await mergeEras(repository, listed, point, heads);
     if (result.doubt === undefined) break;
     // A writer may have replaced an object since the listing.
     const previous = listed;
@@ -113,15 +135,22 @@ async function readState(repository: Repository, point: Manifest): Promise<Ledge
 
 /**
  * A later era began with outdated logins, such as those of an archive. Only the changes within it are therefore applied
- * to the last state of the point's era.
+ * to the last state of the point's era. A restored copy continues the versions of its original, so an era that ends before
+ * the point, with other logins than the point has, may be a copy's.
  */
 async function mergeEras(
   repository: Repository,
   listed: readonly LoginObject[],
-  [pointEra]: LoginVersion,
+  point: RestoredPoint,
+  heads: readonly Head[],
 ): Promise<LedgerState> {
+  const { logins: version = NO_LOGINS, ownLogins } = point;
+  const [pointEra] = version;
+  const timeMs = Date.parse(point.createdAt);
+  const { hasContinued, hasOutlivedCopy, lastEra } = lineageOf(point, heads);
   let state: LedgerState['state'];
   let doubt: string | undefined;
+  let disputed: Logins | undefined;
   for (const objects of byEra(listed).filter(([first]) => first!.version[0] >= pointEra)) {
     const era = objects[0]!.version[0];
     const read = async (candidates: readonly LoginObject[]): Promise<LedgerState['state']> => {
@@ -139,13 +168,44 @@ async function mergeEras(
       return undefined;
     };
     const last = await read(objects.toReversed());
+    const isOlder = last !== undefined && last.timeMs < timeMs && compareVersions(last.version, version) > 0;
+    const changes =
+      isOlder && point.logins && !hasContinued ? differences(ownLogins, last.logins) : undefined;
+    if (changes?.size) {
+      disputed = new Map([...(disputed ?? []), ...changes]);
+      doubt ??= FORKED;
+      // Without such a copy, the hub's clock may have gone back, and a removal must not be lost.
+      if (hasOutlivedCopy) {
+        state ??= { logins: new Map(ownLogins), version, timeMs };
+        continue;
+      }
+    }
     if (state !== undefined || (pointEra !== 0 && era !== pointEra)) doubt ??= ROLLED_BACK;
     if (last === undefined) continue;
+    // The original began this era because the copy was ahead, and not with outdated logins.
+    if (disputed !== undefined && hasOutlivedCopy && era === lastEra) state = undefined;
     if (state !== undefined)
       applyChanges(state.logins, differences((await read(objects))?.logins ?? new Map(), last.logins));
     state = { ...last, logins: state?.logins ?? last.logins };
   }
-  return { ...(state && { state }), doubt };
+  return { ...(state && { state }), doubt, disputed };
+}
+
+/** What the newest points show about the hub that took `point`. */
+function lineageOf(
+  { generation, logins: version = NO_LOGINS }: RestoredPoint,
+  heads: readonly Head[],
+): { readonly lastEra: number; readonly hasContinued: boolean; readonly hasOutlivedCopy: boolean } {
+  const isLater = ({ manifest }: Head): boolean => compareVersions(manifest.logins ?? NO_LOGINS, version) > 0;
+  const index = heads.findIndex((head) => head.generation === generation);
+  const own = heads[index];
+  const [lastEra] = own?.manifest.logins ?? version;
+  return {
+    lastEra,
+    // A hub that finds a copy's version in the target begins a new era.
+    hasContinued: own !== undefined && isLater(own) && lastEra === version[0],
+    hasOutlivedCopy: own !== undefined && heads.slice(index + 1).some(isLater),
+  };
 }
 
 /** Rethrows anything but a fault of the target. */

@@ -22,6 +22,16 @@ export interface LoginOutcome {
   readonly isRolledBack: boolean;
   /** Why later changes may be missing. */
   readonly doubt: string | undefined;
+  /** The users that differ between the backup and stored logins that may be another copy's. */
+  readonly disputedUsers: readonly string[];
+}
+
+interface RestoredLogins {
+  readonly metadata: Metadata;
+  /** Undefined for a hub that has no run-time user or rule. */
+  readonly outcome: LoginOutcome | undefined;
+  /** Whether the user with this encoded name can log in exactly as in the backup. */
+  isUnchanged(name: string): boolean;
 }
 
 type Metadata = BackupDescription['metadata'];
@@ -32,12 +42,11 @@ export const ARCHIVE_LOGINS: LatestLogins = {
   doubt: 'an archive has no record of them',
 };
 
-/** The outcome is undefined for a hub that has no run-time user or rule. */
 export function applyLogins(
   metadata: Metadata,
-  { logins: latest, version, doubt }: LatestLogins,
+  { logins: latest, version, doubt, disputed }: LatestLogins,
   options: { readonly keepsOldLogins?: boolean | undefined; readonly isTrial?: boolean | undefined },
-): { readonly metadata: Metadata; readonly outcome: LoginOutcome | undefined } {
+): RestoredLogins {
   const isRolledBack = options.keepsOldLogins === true;
   const before = loginsOf(metadata);
   const after = latest === undefined || isRolledBack ? before : withAllDeletions(before, latest);
@@ -55,12 +64,19 @@ export function applyLogins(
   }
   const isCounted = (key: string): boolean => key.startsWith(USERS_PREFIX) || key.startsWith(RULES_PREFIX);
   const changedCount = [...differences(before, latest ?? before).keys()].filter(isCounted).length;
-  const hasLogins = changedCount > 0 || before.keys().some(isCounted);
+  const disputedUsers = Array.from(usersOf(disputed ?? new Map()), ([name]) =>
+    decodeURIComponent(name),
+  ).sort();
+  const hasLogins = changedCount > 0 || disputed !== undefined || before.keys().some(isCounted);
   return {
     metadata: Array.from(entries, ([key, value]) => ({ key, value })),
     outcome: hasLogins
-      ? { changedCount, gainedRoles: gainedRoles(before, after), isRolledBack, doubt }
+      ? { changedCount, gainedRoles: gainedRoles(before, after), isRolledBack, doubt, disputedUsers }
       : undefined,
+    isUnchanged(name) {
+      const user = before.get(USERS_PREFIX + name) as StoredUser | undefined;
+      return user !== undefined && user.removedAtMs === undefined && !changes.has(USERS_PREFIX + name);
+    },
   };
 }
 

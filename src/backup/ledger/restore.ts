@@ -26,10 +26,12 @@ type Metadata = BackupDescription['metadata'];
 /**
  * The outcome is undefined for a hub that has no ledger.
  * @param repository undefined for an archive
+ * @param keepsLogin whether a device, by its encoded name, still has the login that it had in the backup
  */
 export async function applyLedger(
   { clusterId, metadata }: BackupDescription,
   repository: Repository | undefined,
+  keepsLogin: (name: string) => boolean,
 ): Promise<{ readonly metadata: Metadata; readonly outcome: LedgerOutcome | undefined }> {
   const isLedger = ({ key }: Metadata[number]) => key.startsWith(LEDGER_PREFIX);
   const ledger: Ledger = new Map(
@@ -41,6 +43,7 @@ export async function applyLedger(
     problem ??
     (ledger.size > 0 && entries.size === 0 ? absence : undefined) ??
     (metadata.some(({ key }) => key === UNCONFIRMED_KEY) ? 'the backup itself was not confirmed' : undefined);
+  undoRemovals(ledger, entries, keepsLogin);
   const changes = laterChanges(metadata, ledger, entries);
   const appliedCount = mergeInto(ledger, entries);
   if (ledger.size === 0 && doubt === undefined) return { metadata, outcome: undefined };
@@ -52,6 +55,19 @@ export async function applyLedger(
     ],
     outcome: { appliedCount, doubt },
   };
+}
+
+/** A device whose later removal the restore leaves out gets back the customer that the removal has taken. */
+function undoRemovals(point: Ledger, copy: Ledger, keepsLogin: (name: string) => boolean): void {
+  for (const [key, value] of copy) {
+    const { removal, ...rest }: Assignment = value;
+    const before: Assignment = point.get(key) ?? { atMs: -1 };
+    const isLater =
+      removal !== undefined && value.atMs > before.atMs && removal.atMs !== before.removal?.atMs;
+    if (!isLater || !keepsLogin(key.slice(ASSIGNMENT_PREFIX.length))) continue;
+    const undone: Assignment = { ...rest, customer: removal.customer, atMs: value.atMs + 1 };
+    copy.set(key, undone);
+  }
 }
 
 /** The entries for the devices whose later moves and erasures the hub must repeat, and those that the point still had. */

@@ -115,10 +115,12 @@ export async function restore(
       io.err(
         'warning: the logins are those of the backup. Repeat each later revocation that was no mistake, before clients can reach the hub. To return a removed device to devices.csv, run polylog devices readmit NAME --force.\n',
       );
-    else if (logins?.doubt !== undefined)
-      io.err(
-        `warning: later changes to users, tokens and rules may be missing: ${logins.doubt}.\n${LOGIN_STEPS}`,
-      );
+    else if (logins?.doubt !== undefined) {
+      io.err(`warning: later changes to users, tokens and rules may be missing: ${logins.doubt}.\n`);
+      for (const user of logins.disputedUsers)
+        io.err(`User ${JSON.stringify(user)} differs between the point and the stored logins.\n`);
+      io.err(LOGIN_STEPS);
+    }
     if (ledger?.doubt !== undefined)
       io.err(
         `warning: later assignments of devices may be missing: ${ledger.doubt}.\nCustomers see no device until you have checked polylog devices logins, and run polylog devices assign --confirm.\n`,

@@ -181,6 +181,103 @@ test.for(MODES)('--old-logins undoes a removal for good, but no assignment (%s)'
   expect([again.err, await connects(again, 'truck')]).toEqual(['', true]);
 });
 
+test.for(MODES)('--old-logins gives a removed device its last customer again (%s)', async (mode) => {
+  const target = directoryTarget();
+  const fleet = await openFleet(mode, { toml: target.toml });
+  await run(fleet, 'devices add truck sold reused', 'devices assign truck sold reused --customer acme');
+  const point = `${target.source} --from ${await takePoint(fleet)}`;
+  await run(
+    fleet,
+    'devices assign sold --customer borg',
+    'devices remove truck sold reused',
+    'devices unblock reused',
+  );
+  await fleet.api('device-logins:add', {
+    devices: [{ name: 'reused', password: PASSWORD }],
+    leftovers: 'delete',
+  });
+  await run(fleet, 'devices assign reused --customer borg --keep-history');
+  await fleet.stop();
+  expect(await (await restore(`${point} --trial`)).customers()).toEqual({ reused: 'borg' });
+
+  const undone = await restore(`${point} --old-logins`, target.toml);
+  for (const file of ['devices.csv', 'devices.csv.history'])
+    cpSync(join(fleet.directory, file), join(undone.directory, file));
+  await run(undone, 'devices readmit truck --force');
+  const customers = { truck: 'acme', sold: 'borg', reused: 'borg' };
+  expect(await undone.customers()).toEqual(customers);
+  await undone.stop();
+  expect(await (await restore(point)).customers()).toEqual(customers);
+});
+
+/** Runs a restored copy beside the original, without --trial. */
+async function forkLogins(mode: (typeof MODES)[number], copyFrom?: 'archive') {
+  const { fleet, target, point: take } = await start(mode, ['truck', 'stolen']);
+  await run(fleet, 'devices assign truck --customer acme');
+  const archive = join(newDirectory(), 'hub.tar');
+  await run(fleet, `backup ${archive}`);
+  const before = await take();
+  const copy = await restore(copyFrom ? archive : before, target.toml);
+  await takePoint(copy);
+  await createUser(copy, 'tester', 'admin');
+  await run(copy, 'devices remove truck');
+  const takeNewer = async () => {
+    await (await fleet.device('admin')).publishAsync('readings/truck/t', '1', { qos: 1 });
+    return take();
+  };
+  return { fleet, target, copy, before, takeNewer };
+}
+
+const disputedIn = ({ err }: { err: string }) =>
+  Array.from(err.matchAll(/User "(.*)" differs/g), ([, name]) => name);
+
+test.for([['one node'], ['replicated'], ['one node', 'archive']] as const)(
+  "a discarded copy's logins do not apply to a newer point of the original (%s %s)",
+  async ([mode, from]) => {
+    const { fleet, target, copy, takeNewer } = await forkLogins(mode, from);
+    await copy.stop();
+    const point = await takeNewer();
+    const restored = await restore(crashed(target, point));
+    expect([disputedIn(restored), restored.err]).toEqual([
+      ['tester', 'truck'],
+      expect.stringContaining(STEPS),
+    ]);
+    expect(namesIn(restored)).toEqual(['admin', 'stolen', 'truck']);
+    expect([await connects(restored, 'truck'), await restored.customers()]).toEqual([
+      true,
+      { truck: 'acme' },
+    ]);
+
+    await run(fleet, 'devices remove stolen');
+    await fleet.stop();
+    expect(namesIn(await restore(point))).toEqual(['admin', 'truck']);
+  },
+);
+
+test("a copy that has become the real hub keeps its changes in its predecessor's points", async () => {
+  const { fleet, copy, before, takeNewer } = await forkLogins('one node');
+  const after = await takeNewer();
+  await fleet.stop();
+  await (await copy.device('admin')).publishAsync('readings/stolen/t', '1', { qos: 1 });
+  await copy.stop();
+  const [early, late] = [await restore(before), await restore(after)];
+  expect([early.err, disputedIn(late)]).toEqual(['', ['tester', 'truck']]);
+  for (const restored of [early, late]) expect(namesIn(restored)).toEqual(['admin', 'stolen', 'tester']);
+});
+
+test('a removal applies although the clock went back after the point', async () => {
+  const { fleet, target, point: take } = await start('one node', ['stolen', 'truck']);
+  const point = await take();
+  const { clock } = fleet.nodes[0].broker.hub;
+  spyOn(clock, 'now').mockImplementation(() => Date.now() - 3_600_000);
+  await run(fleet, 'devices remove stolen');
+  const source = crashed(target, point);
+  await fleet.stop();
+  const [afterCrash, afterStop] = [await restore(source), await restore(point)];
+  expect([disputedIn(afterCrash), afterStop.err]).toEqual([['stolen'], '']);
+  for (const restored of [afterCrash, afterStop]) expect(namesIn(restored)).toEqual(['admin', 'truck']);
+});
+
 test.for(MODES)('a revocation succeeds with a warning while the target is away (%s)', async (mode) => {
   const { fleet, target, point: take } = await start(mode, ['stolen']);
   await createUser(fleet, 'ann');

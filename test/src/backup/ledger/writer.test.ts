@@ -40,7 +40,12 @@ async function open() {
     return Object.assign(writer, { stop });
   }
   async function expectCurrent(): Promise<void> {
-    const point = { clusterId: 'hub', createdAt: new Date(0).toISOString(), logins: [0, 0] };
+    const point = {
+      clusterId: 'hub',
+      createdAt: new Date(0).toISOString(),
+      logins: [0, 0],
+      ownLogins: new Map(),
+    };
     const { logins, doubt } = await findLatestLogins(repository, point);
     expect([doubt, logins]).toEqual([undefined, loginsOf(await metaStore.list(''))]);
   }
