@@ -4,16 +4,18 @@
 import type { Cluster } from '../port/index.ts';
 
 /** The highest level of metadata and peer formats that this release supports. */
-export const FEATURE_LEVEL = 11;
+export const FEATURE_LEVEL = 12;
 
 /** The lowest level at which a node runs. Its features need no gate. */
 export const FEATURE_LEVEL_MIN = 11;
 
 /** The level that each later feature needs, with a comment on what an older node would do. */
 export const FEATURE_LEVELS = {
+  /** An older node refuses a backup's status with `oldestPointTimeMs`. */
+  'oldest-point': 12,
   /** An older node would give a customer's client a second session under its unqualified ID, and another shared group. */
   'customer-names': 11,
-} as const satisfies Record<string, typeof FEATURE_LEVEL>;
+} as const satisfies Record<string, number>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;
 

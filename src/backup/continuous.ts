@@ -125,9 +125,13 @@ export class ContinuousBackup {
   collect(sink: MetricSink): void {
     const status = this.status();
     sink.add('trial', Number(status.state === 'trial'));
+    sink.add('backup_enabled', Number(this.isOn));
     if (status.ageMs === undefined) return;
     sink.add('backup_age_seconds', status.ageMs / 1000);
     sink.add('backup_overdue', Number(status.isOverdue));
+    sink.add('backup_failing', Number(status.state === 'failing'));
+    if (status.oldestPointTimeMs !== undefined)
+      sink.add('backup_oldest_point_timestamp_seconds', status.oldestPointTimeMs / 1000);
     sink.add('backup_incomplete', Number(status.state === 'incomplete'));
     sink.add('backup_checked_bytes_total', this.#counters.checkedBytes);
     sink.add('backup_repaired_objects_total', this.#counters.repairedObjects);

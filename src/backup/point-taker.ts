@@ -29,6 +29,7 @@ import {
 import { pointId } from './points/object-names.ts';
 import type { Repository } from './points/repository.ts';
 import type { BackupCounters, BackupStatus, TakerStatus } from './status.ts';
+import { TargetWatch } from './target-watch.ts';
 import { Upkeep } from './upkeep.ts';
 import { Warnings } from './warnings.ts';
 
@@ -74,6 +75,7 @@ export class PointTaker {
   readonly #counters: BackupCounters;
   readonly #stopping = new AbortController();
   readonly #attempts = new CoalescedWork(() => this.#attemptAndSchedule());
+  readonly #watch: TargetWatch;
   #request: PointRequest | undefined;
   #repository: Repository | undefined;
   #generation: Generation | undefined;
@@ -105,6 +107,7 @@ export class PointTaker {
     this.#keyId = key && new Encryption(key).keyId.toString('hex');
     this.#counters = counters;
     this.warnings = new Warnings(environment.clock, environment.log);
+    this.#watch = new TargetWatch(environment.clock, () => void this.takeNow());
     this.ledger = new LedgerWriter({
       ...environment,
       signal: this.#stopping.signal,
@@ -140,7 +143,8 @@ export class PointTaker {
 
   status(): TakerStatus {
     const { url, intervalMs, keepMs, keyFile } = this.#config;
-    const settings = { state: this.#state, url, isEncrypted: keyFile !== undefined, intervalMs, keepMs };
+    const state = this.#watch.error === undefined ? this.#state : 'failing';
+    const settings = { state, url, isEncrypted: keyFile !== undefined, intervalMs, keepMs };
     const nowMs = this.#environment.clock.monotonic();
     const ageMs = Math.round(nowMs - this.#coveredAtMs);
     const head = this.#generation?.head;
@@ -152,9 +156,10 @@ export class PointTaker {
         timeMs: head.name.timeMs,
         logBytes: head.manifest.logBytes,
       },
+      oldestPointTimeMs: head && this.#upkeep?.oldestPointTimeMs,
       ageMs,
       isOverdue: ageMs > 3 * intervalMs + OVERDUE_GRACE_MS,
-      error: this.#error,
+      error: this.#watch.error ?? this.#error,
       warning: this.warnings.text,
       storedBytes: this.#generation?.stored?.bytes,
       pauseMs: this.#pauseMs,
@@ -169,6 +174,7 @@ export class PointTaker {
     this.#stopping.abort();
     this.#timer.cancel();
     await Promise.all([this.takeNow(), this.ledger.close()]);
+    this.#watch.stop();
     this.#environment.source.election?.resign();
     await this.#repository?.target.close();
   }
@@ -201,6 +207,7 @@ export class PointTaker {
       await this.#takeAndPrune(request).catch((error: unknown) => {
         if (!(error instanceof GenerationEnded)) throw error;
         this.#generation = undefined;
+        this.#watch.stop();
         this.#endReason = error.message;
         return this.#takeAndPrune(request);
       });
@@ -247,6 +254,7 @@ export class PointTaker {
     if (term !== this.#term) {
       this.#term = term;
       this.#generation = this.#endReason = this.#pauseMs = undefined;
+      this.#watch.stop();
       if (term !== undefined) log.info('backup-coordinator-elected');
     }
     if ('coordinator' in role) this.#standBy(role.coordinator, role.status);
@@ -284,9 +292,12 @@ export class PointTaker {
     const generation = this.#generation ?? (await this.#openGeneration(repository));
     const isPointWanted = () => this.#request !== undefined;
     try {
+      // An idle hub does not contact the target for a point.
+      if (request !== undefined || this.status().state === 'failing') {
+        await generation.confirmHead();
+        this.#watchHead(generation);
+      }
       await this.#take(generation);
-      // An idle hub has not contacted the target for this point.
-      if (request !== undefined) await generation.confirmHead();
       await generation.check();
       if (request === undefined) await this.#upkeep!.check(this.#config, isPointWanted);
       if (generation.isDamaged) await this.#take(generation);
@@ -301,6 +312,14 @@ export class PointTaker {
     if (request !== undefined) generation.keepHead();
     request?.resolve(this.#onSuccess());
     await this.#pruneIfDue();
+  }
+
+  #watchHead({ head }: Generation): void {
+    const repository = this.#repository!;
+    if (head !== undefined)
+      this.#watch.watch(() =>
+        repository.target.get(head.name.key, { offset: 0, length: 1 }, repository.signal),
+      );
   }
 
   async #connect(): Promise<Repository> {
@@ -358,6 +377,7 @@ export class PointTaker {
     this.#endReason = undefined;
     this.#sealedAtMs = undefined;
     this.#upkeep = new Upkeep(generation, repository, this.#environment.clock);
+    this.#watchHead(generation);
     return generation;
   }
 
@@ -392,7 +412,9 @@ export class PointTaker {
   async #publish(generation: Generation): Promise<void> {
     const point = await generation.publish();
     this.#coveredAtMs = this.#sealedAtMs ?? this.#coveredAtMs;
-    if (point !== undefined) this.#onPublished(point);
+    if (point === undefined) return;
+    this.#watchHead(generation);
+    this.#onPublished(point);
   }
 
   #onPublished({ name, gaps: missing }: NewPoint): void {

@@ -4,7 +4,7 @@ import * as z from 'zod';
 export const backupStatusSchema = z.object({
   state: z.enum(['off', 'standby', 'starting', 'ok', 'failing', 'incomplete', 'trial']).meta({
     description:
-      '`off`: `backup.url` is not set. `standby`: another node takes the points. `starting`: the first attempt is running. `failing`: the last attempt failed. `incomplete`: the last point lacks the newest records of unavailable partitions. `trial`: the hub was restored with `--trial`.',
+      '`off`: `backup.url` is not set. `standby`: another node takes the points. `starting`: the first attempt is running. `failing`: the last attempt failed, or the target has gone. `incomplete`: the last point lacks the newest records of unavailable partitions. `trial`: the hub was restored with `--trial`.',
   }),
   coordinator: z.int().optional().meta({ description: 'On standby, the node that takes the points.' }),
   url: z.string().optional(),
@@ -16,6 +16,7 @@ export const backupStatusSchema = z.object({
     .object({ id: z.string(), timeMs: z.number(), logBytes: z.number() })
     .optional()
     .meta({ description: 'The newest restore point, and the uncompressed size of its logs.' }),
+  oldestPointTimeMs: z.number().optional().meta({ description: 'The oldest time that can be restored.' }),
   ageMs: z.number().optional().meta({
     description:
       'Time since the hub last equalled its newest point, or since backups began if it has none. It stays low while the hub is idle. A node on standby learns it from the coordinator at least once a minute.',

@@ -20,11 +20,18 @@ export class Upkeep {
   #prunedAtMs = Number.NEGATIVE_INFINITY;
   #listedAtMs = Number.NEGATIVE_INFINITY;
   #uploadedBytesAtListing = 0;
+  #earlierTimeMs = Number.POSITIVE_INFINITY;
 
   constructor(generation: Generation, repository: Repository, clock: Clock) {
     this.#generation = generation;
     this.#repository = repository;
     this.#clock = clock;
+  }
+
+  /** Includes the hub's earlier generations. Undefined before the first listing. */
+  get oldestPointTimeMs(): number | undefined {
+    const oldest = this.#generation.oldest;
+    return oldest && Math.min(oldest.timeMs, this.#earlierTimeMs);
   }
 
   /** Takes at most half an interval, and ends early once `isPointWanted`. */
@@ -68,7 +75,12 @@ export class Upkeep {
     this.#prunedAtMs = nowMs;
     try {
       await generation.prune(config.keepMs).finally(async () => {
-        if (listsAll) await pruneEarlierGenerations(this.#repository, generation, this.#finishedGenerations);
+        if (listsAll)
+          this.#earlierTimeMs = await pruneEarlierGenerations(
+            this.#repository,
+            generation,
+            this.#finishedGenerations,
+          );
       });
       return undefined;
     } catch (error) {

@@ -293,6 +293,9 @@ export const METRICS = {
   log_repaired_segments_total: counter('Segments repaired from other replicas'),
   log_scrub_completed_timestamp_seconds: gauge('Time at which the last complete scrub ended, or 0'),
   trial: gauge('1 if the hub was restored as a trial, and runs no bridge, sink or backup'),
+  backup_enabled: gauge('1 if the node has a backup target'),
+  backup_failing: gauge('1 if the last attempt failed, or the target has gone'),
+  backup_oldest_point_timestamp_seconds: gauge('Oldest time that can be restored'),
   backup_age_seconds: gauge('Time since the hub last equalled its newest restore point'),
   backup_overdue: gauge('1 if that time exceeds three backup intervals plus five minutes'),
   backup_incomplete: gauge(

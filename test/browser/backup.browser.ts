@@ -18,6 +18,8 @@ it('shows a failing target and its recovery', async () => {
   await ui.sees(`file://${target}: `);
   mkdirSync(target);
   await ui.sees('Up to date');
+  await ui.sees('Oldest point');
+  expect(await ui.page.getByText('No backup').count()).toBe(0);
 
   await ui.page.setViewportSize({ width: 360, height: 740 });
   expect(await ui.page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(360);

@@ -100,6 +100,7 @@ it('finds a denied device by its problem', async () => {
 it('says within ten seconds that a frozen hub does not answer', async () => {
   await ui.open('overview');
   await ui.sees('No problems');
+  await ui.sees('No backup');
   process.kill(site.hub.pid, 'SIGSTOP');
   try {
     await ui.page.getByText('The hub does not answer.').waitFor({ timeout: 10_000 });

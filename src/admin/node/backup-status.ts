@@ -1,5 +1,6 @@
 // The routes that report each node's continuous backup, and that take a restore point.
 import * as z from 'zod';
+import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import { backupStatusSchema, keptPointSchema } from '../../backup/status.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
@@ -39,7 +40,9 @@ export function backupStatusRoute(server: HttpServer, target: AdminTarget): void
       requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
       const status = target.continuousBackup?.status();
       if (status === undefined) return { items: [], next: null };
-      return { items: [{ nodeId: hub.cluster.nodeId, ...status }], next: null };
+      const { oldestPointTimeMs: _, ...compatible } = status;
+      const item = allowsFeature(hub.cluster, 'oldest-point') ? status : compatible;
+      return { items: [{ nodeId: hub.cluster.nodeId, ...item }], next: null };
     },
   });
 

@@ -206,6 +206,11 @@ export class Generation {
     );
   }
 
+  /** The oldest point in the target. Undefined before the first {@link list}. */
+  get oldest(): PointName | undefined {
+    return this.#inventory?.oldest;
+  }
+
   /** Exempts the newest point from thinning. The next point stores that. */
   keepHead(): void {
     if (this.head !== undefined) this.#catalog.kept.set(this.head.name.sequence, true);

@@ -36,6 +36,10 @@ export class Inventory {
     return [...this.#points.values()];
   }
 
+  get oldest(): PointName | undefined {
+    return this.#points.values().next().value;
+  }
+
   get objectCount(): number {
     return this.#points.size + this.packs.size;
   }

@@ -1,10 +1,18 @@
 import type { Page } from '../../admin/http/paging.ts';
 import type { Problem } from '../../admin/monitoring/checks/problem.ts';
 import type { Overview } from '../../admin/monitoring/overview-routes.ts';
+import type { NodeBackup } from '../../admin/node/backup-status.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
-import { addAdminCommand, adminAction, type CommandLine, formatByteCount, print } from '../subcommands.ts';
+import {
+  addAdminCommand,
+  adminAction,
+  type CommandLine,
+  formatByteCount,
+  formatTimestamp,
+  print,
+} from '../subcommands.ts';
 
 const EXAMPLES = `
 Examples:
@@ -19,9 +27,15 @@ export function addStatusCommand(cli: CommandLine): void {
     adminAction(cli, async (admin, options: AdminOptions) => {
       const overview = await admin.request<Overview>('GET', '/api/v1/overview');
       const problems = await admin.request<Page<Problem>>('GET', '/api/v1/problems');
+      const backups = await admin.request<Page<NodeBackup>>('GET', '/api/v1/backups');
       const { items, unavailableNodes } = problems;
-      print(cli.io, options, { ...overview, problems: items, unavailableNodes }, () =>
-        [...totalLines(overview), '', ...problemLines(problems, admin.baseUrl)]
+      print(cli.io, options, { ...overview, backups: backups.items, problems: items, unavailableNodes }, () =>
+        [
+          ...totalLines(overview),
+          `Backup:  ${describeBackup(backups)}`,
+          '',
+          ...problemLines(problems, admin.baseUrl),
+        ]
           .map((line) => `${escapeControlCharacters(line)}\n`)
           .join(''),
       );
@@ -51,6 +65,16 @@ function describeWrites(bytesPerDay: number | null): string {
   return bytesPerDay === null
     ? 'estimated 10 minutes after a start'
     : `about ${formatByteCount(bytesPerDay)} per day`;
+}
+
+function describeBackup({ items, unavailableNodes }: Page<NodeBackup>): string {
+  const node = items.find(({ state }) => state !== 'off' && state !== 'standby');
+  if (node === undefined)
+    return unavailableNodes || items.some(({ state }) => state === 'standby') ? 'unknown' : 'none';
+  const { state, isOverdue, oldestPointTimeMs, lastPoint } = node;
+  const from = oldestPointTimeMs === undefined ? '' : ` from ${formatTimestamp(oldestPointTimeMs)}`;
+  const points = lastPoint ? `, restore points${from} until ${formatTimestamp(lastPoint.timeMs)}` : '';
+  return (isOverdue ? 'overdue' : state) + points;
 }
 
 function problemLines({ items, unavailableNodes }: Page<Problem>, baseUrl: string): string[] {

@@ -10,15 +10,20 @@ import { table } from '../terminal/table.ts';
 
 export async function showStatus(admin: AdminClient, options: AdminOptions, io: CliIo): Promise<void> {
   const page = await admin.request<Page<NodeBackup>>('GET', '/api/v1/backups');
-  const rows = page.items.map(({ nodeId, state, isOverdue, lastPoint, ageMs, storedBytes, url }) => [
-    nodeId,
-    isOverdue ? 'overdue' : state,
-    formatTimestamp(lastPoint?.timeMs ?? null),
-    ageMs === undefined ? null : `${Math.round(ageMs / 1000)}s`,
-    storedBytes === undefined ? null : formatByteCount(storedBytes),
-    url ?? null,
-  ]);
-  print(io, options, page, () => table(['NODE', 'STATE', 'LAST POINT', 'AGE', 'SIZE', 'TARGET'], rows));
+  const rows = page.items.map(
+    ({ nodeId, state, isOverdue, oldestPointTimeMs, lastPoint, ageMs, storedBytes, url }) => [
+      nodeId,
+      isOverdue ? 'overdue' : state,
+      formatTimestamp(oldestPointTimeMs ?? null),
+      formatTimestamp(lastPoint?.timeMs ?? null),
+      ageMs === undefined ? null : `${Math.round(ageMs / 1000)}s`,
+      storedBytes === undefined ? null : formatByteCount(storedBytes),
+      url ?? null,
+    ],
+  );
+  print(io, options, page, () =>
+    table(['NODE', 'STATE', 'OLDEST POINT', 'LAST POINT', 'AGE', 'SIZE', 'TARGET'], rows),
+  );
   for (const { warning } of page.items) if (warning !== undefined) io.err(`warning: ${warning}\n`);
   const failing = page.items.find(
     ({ state, isOverdue }) => isOverdue || state === 'failing' || state === 'incomplete',

@@ -1,12 +1,17 @@
 import type { Page } from '../../admin/http/paging.ts';
 import type { NodeBackup } from '../../admin/node/backup-status.ts';
-import { useApi } from '../api/hooks.ts';
 import { formatAge, formatBytes, formatTime } from '../format/numbers.ts';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Table } from '../ui/table.tsx';
 
-export function Backup() {
-  const nodes = useApi<Page<NodeBackup>>('backups').data?.items.filter(({ ageMs }) => ageMs !== undefined);
+export function NoBackup({ page }: { page: Page<NodeBackup> | undefined }) {
+  const isOff =
+    page !== undefined && !page.unavailableNodes && page.items.every(({ state }) => state === 'off');
+  return isOff ? <Badge>No backup</Badge> : null;
+}
+
+export function Backup({ page }: { page: Page<NodeBackup> | undefined }) {
+  const nodes = page?.items.filter(({ ageMs }) => ageMs !== undefined);
   if (nodes === undefined || nodes.length === 0) return null;
   return (
     <Card title="Backup">
@@ -16,6 +21,10 @@ export function Backup() {
         columns={[
           { title: 'Node', cell: ({ nodeId }) => nodeId },
           { title: 'State', cell: (node) => <State {...node} /> },
+          {
+            title: 'Oldest point',
+            cell: ({ oldestPointTimeMs: timeMs }) => (timeMs === undefined ? '–' : formatTime(timeMs)),
+          },
           { title: 'Last point', cell: ({ lastPoint }) => (lastPoint ? formatTime(lastPoint.timeMs) : '–') },
           { title: 'Current as of', cell: ({ ageMs = 0 }) => formatAge(0, ageMs) },
           {

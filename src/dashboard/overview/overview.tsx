@@ -1,6 +1,7 @@
 import type { Page } from '../../admin/http/paging.ts';
 import type { Problem } from '../../admin/monitoring/checks/problem.ts';
 import type { HistoryItem, Overview as Summary } from '../../admin/monitoring/overview-routes.ts';
+import type { NodeBackup } from '../../admin/node/backup-status.ts';
 import type { HubInfo } from '../../admin/node/info.ts';
 import { outage } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
@@ -20,7 +21,7 @@ import { Segmented } from '../ui/controls.tsx';
 import { Badge, Card, PageHeader, ProtocolBadge, Stat } from '../ui/layout.tsx';
 import { Empty, Failure, Loaded } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
-import { Backup } from './backup.tsx';
+import { Backup, NoBackup } from './backup.tsx';
 import { Clocks } from './clocks.tsx';
 import { FirstMessage } from './first-message.tsx';
 import { HistoryCharts } from './history-charts.tsx';
@@ -35,6 +36,7 @@ export function Overview() {
   const info = useApi<HubInfo>('info').data;
   const summary = useApi<Summary>('overview');
   const { data: problems, error } = useApi<Page<Problem>>('problems');
+  const backups = useApi<Page<NodeBackup>>('backups').data;
   const isDown = useStore(outage) !== undefined;
   const history = useApi<Page<HistoryItem>>(withQuery('history', { minutes }));
   return (
@@ -48,6 +50,7 @@ export function Overview() {
         {problems?.items.length === 0 && !problems.unavailableNodes && !isDown && (
           <Badge tone="good">No problems</Badge>
         )}
+        <NoBackup page={backups} />
         <Segmented
           label="Time range"
           options={RANGES}
@@ -68,7 +71,7 @@ export function Overview() {
             <Rankings {...data} />
             <Volumes />
             <Clocks />
-            <Backup />
+            <Backup page={backups} />
             <Scrub />
           </>
         )}

@@ -38,7 +38,7 @@ const everyMinute = (settings = '') => backupToml(settings).replace('"1d"', '"1m
 const metricsOf = async (node: BackedUpHub) => (await fetch(`${node.hub.adminUrl}/metrics`)).text();
 
 describe('uploads', () => {
-  it('makes no call while the hub is idle, apart from hourly listings', async () => {
+  it('only reads while the hub is idle: a byte every two minutes, and hourly listings', async () => {
     const target = new MemoryTarget();
     const node = await new BackedUpHub(everyMinute()).start();
     await node.append('a', ['x']);
@@ -51,7 +51,7 @@ describe('uploads', () => {
       node.clock.skip(MINUTE_MS);
       await node.point();
     }
-    expect(target.calls).toEqual({ ...before, list: before.list + 3 });
+    expect(target.calls).toEqual({ ...before, get: before.get + 45, list: before.list + 3 });
     expect(node.status).toMatchObject({ lastPoint: { id }, isOverdue: false });
   });
 

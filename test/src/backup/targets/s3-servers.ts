@@ -51,7 +51,13 @@ export async function startMockS3(isVersioned = false) {
     } else if (isVersioned) response.setHeader('x-amz-version-id', 'v+1');
     response.end();
   });
-  return { endpoint: await listen(server), accessKeyId: 'id', secretAccessKey: 'secret', oldVersions };
+  return {
+    endpoint: await listen(server),
+    accessKeyId: 'id',
+    secretAccessKey: 'secret',
+    objects,
+    oldVersions,
+  };
 }
 
 export async function startLink(upstream: string) {
