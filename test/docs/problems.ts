@@ -14,7 +14,8 @@ const CONDITIONS: Record<string, string> = {
     'Records outlast the built-in retention, because a bridge or sink [has not forwarded them](storage.md#backlogs-of-bridges-and-sinks)',
   'backup-at-risk':
     'The target lacks a [change of access](../operations/backup.md#logins-after-a-restore), or restore points lack records, share a disk with the hub, were damaged, cannot be pruned, or had to start a new [generation](../operations/backup.md#generations)',
-  'backup-failing': 'The last attempt to write a [restore point](../operations/backup.md#monitoring) failed',
+  'backup-failing':
+    'The target has gone, or the last attempt to write a [restore point](../operations/backup.md#monitoring) failed',
   'backup-incomplete':
     'The newest restore point [lacks an unavailable partition](../operations/backup.md#incomplete-points)',
   'trial-hub':
@@ -50,7 +51,7 @@ const CONDITIONS: Record<string, string> = {
   'mapping-key-unmatched':
     'In the last hour, the key of a record did not fit the `out` rule of its topic, so the record missed its device',
   'assignments-unconfirmed':
-    'A restore could not read the later assignments, so `{device}` matches nothing. [Confirm them](../operations/customers.md#after-a-restore).',
+    'A restore could not read the later assignments, so `{device}` matches nothing. [Confirm them](../operations/backup.md#after-a-restore).',
   'old-passwords-ending':
     'Devices have not used their new password, and the [old one ends](../operations/devices.md#changing-a-password) within three days',
   'publishes-waiting': 'MQTT publishes wait to be stored. The log event `mqtt-publish-waiting` has the cause',
