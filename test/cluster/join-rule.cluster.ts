@@ -17,10 +17,10 @@ import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts
 
 /** Has feature level 1, and no supplement in its copy of the layout. */
 const VERSION_0_2_0 = 'a0536218';
-/** Has feature level 9. */
-const VERSION_0_10_0 = '9824508f';
+/** Has feature level 10. */
+const VERSION_0_11_0 = '9c126212';
 const PREFIX = '/polylog/local/';
-const RAISED = /"to":10,.*prevents a downgrade.*"event":"feature-level-raised"/;
+const RAISED = /"to":11,.*prevents a downgrade.*"event":"feature-level-raised"/;
 
 let released: string;
 beforeAll(async () => {
@@ -72,18 +72,18 @@ describe.each(CLUSTER_MODES)('a %s cluster', (mode) => {
     };
   }
 
-  test('below level 10 is raised by a start, once the leases in its snapshot have expired', async () => {
+  test('below level 11 is raised by a start, once the leases in its snapshot have expired', async () => {
     const { cluster, etcd, markLive, level, logs, checkData } = await open(VERSION_0_2_0);
     const [, lease] = (await etcd.control('lease', 'grant', '5')).split(' ');
     await markLive(`--lease=${lease}`);
     expect(await level()).toBe(1);
     await cluster.recover();
-    expect(await level()).toBe(10);
+    expect(await level()).toBe(11);
     expect(logs()).toMatch(RAISED);
     await checkData();
   });
 
-  test('at level 10 keeps its level, and a node joins the members that run 0.11.0', async () => {
+  test('at level 11 keeps its level, and a node joins the members that run 0.12.0', async () => {
     const endpoint = await SinkEndpoint.start();
     onTestFinished(() => endpoint.close());
     const create = () => createFeatureCluster(mode, endpoint.url);
@@ -94,24 +94,24 @@ describe.each(CLUSTER_MODES)('a %s cluster', (mode) => {
     }
     await first.start();
     await cluster.recover();
-    expect(await level()).toBe(10);
+    expect(await level()).toBe(11);
     expect(logs()).not.toMatch(RAISED);
     await checkData();
   });
 
-  test.each([VERSION_0_2_0, VERSION_0_10_0])('with a live node of release %s is refused', async (release) => {
+  test.each([VERSION_0_2_0, VERSION_0_11_0])('with a live node of release %s is refused', async (release) => {
     const { markLive, expectRefusal } = await open(release);
     await markLive();
-    await expectRefusal(/a release before 0\.11\.0: 2; upgrade every node to 0\.11\.0.*or stop all nodes/);
+    await expectRefusal(/a release before 0\.12\.0: 2; upgrade every node to 0\.12\.0.*or stop all nodes/);
   });
 
-  test('of 0.11.0 below level 10 is refused until its upgrade', async () => {
+  test('of 0.12.0 below level 11 is refused until its upgrade', async () => {
     const { cluster, first, second, expectRefusal, checkData } = await open(VERSION_0_2_0);
     for (const hub of cluster.hubs) hub.upgrade(released);
     await cluster.recover();
     await first.stop('SIGTERM');
     first.upgrade();
-    await expectRefusal(/has feature level 9, but this release needs 10; run `polylog cluster upgrade`/);
+    await expectRefusal(/has feature level 10, but this release needs 11; run `polylog cluster upgrade`/);
     await second.request('POST', '/api/v1/cluster:upgrade', {});
     await cluster.recover();
     await checkData();
@@ -127,7 +127,7 @@ describe.each(CLUSTER_MODES)('a %s cluster', (mode) => {
       expect(await level()).toBe(1);
     }
     await cluster.recover();
-    expect(await level()).toBe(10);
+    expect(await level()).toBe(11);
     expect(logs()).toMatch(RAISED);
     expect(await request(addressesOf(first), 'topics/orders/records?from=earliest')).toContain(
       '"value":"0/0"',

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { onTestFinished, test } from 'vitest';
 import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
-import { checkCustomerData } from '../release/customer-data.ts';
+import { checkCustomerData, RELEASES_WITH_CUSTOMERS } from '../release/customer-data.ts';
 import { unpackFixture } from '../release/data-archive.ts';
 import { checkFeatureData } from '../release/feature-data.ts';
 import { checkFleetData, FLEET_CONFIG } from '../release/fleet-data.ts';
@@ -39,7 +39,7 @@ const RELEASES = [
   '36d686c2',
   '02658e27',
   '9824508f',
-  '9c126212',
+  ...RELEASES_WITH_CUSTOMERS,
 ];
 const CASES = CLUSTER_MODES.flatMap((mode) => RELEASES.map((release) => [mode, release] as const));
 
@@ -57,5 +57,5 @@ test.each(CASES)('a %s cluster of release %s opens whole', async (mode, release)
   await checkSecuredData(addresses, readFileSync(join(cluster.directory, 'token'), 'utf8'));
   await checkFeatureData(addresses, endpoint);
   if (hasFleet) await checkFleetData(addresses, { isCluster: true });
-  if (release === '9c126212') await checkCustomerData(addresses);
+  if (RELEASES_WITH_CUSTOMERS.includes(release)) await checkCustomerData(addresses);
 });

@@ -7,6 +7,8 @@ import { json, readValues } from './feature-data.ts';
 import { FLEET_CONFIG } from './fleet-data.ts';
 import { type Addresses, request } from './secured-data.ts';
 
+export const RELEASES_WITH_CUSTOMERS = ['9c126212', 'd9077a55'];
+
 export const CUSTOMER_CONFIG = `${FLEET_CONFIG}[security]\nmark_devices = true\n`;
 
 const PASSWORD = 'a fixture password';

@@ -87,6 +87,8 @@ describe.each([
   { release: '9824508f', shutdown: 'clean-stop', starts: 2 },
   { release: '9c126212', shutdown: 'killed', starts: 1 },
   { release: '9c126212', shutdown: 'clean-stop', starts: 2 },
+  { release: 'd9077a55', shutdown: 'killed', starts: 1 },
+  { release: 'd9077a55', shutdown: 'clean-stop', starts: 2 },
 ] as const)('data of release $release: $shutdown, start $starts', ({ release, shutdown, starts }) => {
   let directory: ReturnType<typeof temporaryDirectory>;
 

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { run } from '../helpers/child.ts';
 import { cacheDirectory, ensureCached } from '../interop/cache.ts';
 
-export const LAST_RELEASE = '9c126212';
+export const LAST_RELEASE = 'd9077a55';
 
 const REPOSITORY = join(import.meta.dirname, '..', '..');
 const BUILD_TIMEOUT_MS = 600_000;

@@ -7,7 +7,7 @@ import { run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { mergeToml } from '../helpers/merge-toml.ts';
 import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
-import { checkCustomerData } from './customer-data.ts';
+import { checkCustomerData, RELEASES_WITH_CUSTOMERS } from './customer-data.ts';
 import { unpackFixture } from './data-archive.ts';
 import { checkFeatureData, featureConfig, POOL_VOLUME } from './feature-data.ts';
 import { checkFleetData, FLEET_CONFIG } from './fleet-data.ts';
@@ -97,13 +97,13 @@ describe.each([
   '36d686c2',
   '02658e27',
   '9824508f',
-  '9c126212',
+  ...RELEASES_WITH_CUSTOMERS,
 ])(
   'release %s also keeps merged segments, last values, backlogs, messages in flight and wills',
   (release) => {
     async function checkFleet(hub: Addresses, isArchive = false): Promise<void> {
       await checkFleetData(hub);
-      if (release === '9c126212') await checkCustomerData(hub, { isArchive });
+      if (RELEASES_WITH_CUSTOMERS.includes(release)) await checkCustomerData(hub, { isArchive });
     }
 
     test('in a killed node, which goes on writing to its backup target', async () => {

@@ -1,3 +1,5 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
 import { openSingleNode } from '../../../src/lifecycle/single-node.ts';
@@ -9,7 +11,8 @@ import { TestLog } from '../hub/test-log.ts';
 async function deleteDuringStartup() {
   const closeSteps: (() => Promise<void>)[] = [];
   const environment = { clock: SYSTEM_CLOCK, random: SYSTEM_RANDOM, log: new TestLog() };
-  const node = await openSingleNode(configOf(temporaryDirectory(), []), environment, (_name, step) =>
+  const config = configOf(temporaryDirectory(), []);
+  const node = await openSingleNode(config, environment, (_name, step) =>
     closeSteps.unshift(step),
   );
   const close = async (): Promise<void> => {
@@ -18,7 +21,7 @@ async function deleteDuringStartup() {
   onTestFinished(close);
   const partition = node.hub.topics.get('declared')!.partitions[0]!;
   await append(partition, 'record');
-  return { node, close, partition, deletion: partition.deleteRecords(1) };
+  return { node, config, close, partition, deletion: partition.deleteRecords(1) };
 }
 
 it('a removal during startup waits for the guard that a front end adds later', async () => {
@@ -39,4 +42,15 @@ it('a failed start removes nothing', async () => {
   await close();
   expect(await deletion).toMatchObject({ refused: 'storage' });
   expect(partition.logStartOffset).toBe(0);
+});
+
+it('keeps the releases before 0.12.0 out of its directory before it serves a client', async () => {
+  const { config } = await deleteDuringStartup();
+  expect(JSON.parse(readFileSync(join(config.dataDirectory, 'node.json'), 'utf8')).features).toEqual([
+    'customer-names',
+    'deferred-queues',
+    'sink-dead-letters',
+    'aedes-expiries',
+    'picked-dead-letters',
+  ]);
 });
