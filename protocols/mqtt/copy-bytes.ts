@@ -1,3 +1,5 @@
+import { assertNotFreed, CHECKS_BUFFERS } from '../../storage/base/free-buffer.ts';
+
 /** Below this length a loop is faster than allocating a subarray for `set` (measured: about 150 ns). */
 export const LOOP_BYTES_MAX = 48;
 
@@ -18,6 +20,7 @@ export function copyBytes(
   target: Uint8Array,
   at: number,
 ): void {
+  if (CHECKS_BUFFERS) assertNotFreed(source);
   const length = end - start;
   if (length < LOOP_BYTES_MAX) {
     for (let index = 0; index < length; index++) target[at + index] = source[start + index]!;

@@ -1,4 +1,6 @@
 // A record as an object, for the writers that do not encode straight from a client's bytes: its size, checks and encoder.
+
+import { assertNotFreed, CHECKS_BUFFERS } from '../../storage/base/free-buffer.ts';
 import type { RecordWriter, SourceAttributes, ValueHeader } from '../port/index.ts';
 import type { WriteRefusal, WriteRules } from './topic-rules.ts';
 
@@ -69,6 +71,7 @@ export function writePlainRecord(
 ): void {
   writer.startRecord(timestampMs, key ?? EMPTY, ...byteRange(key), headers.length);
   for (const header of headers) {
+    if (CHECKS_BUFFERS) assertNotFreed(header.value ?? EMPTY);
     const bytes = Buffer.concat([header.name, header.value ?? EMPTY]);
     writer.header(bytes, 0, header.name.length, ...byteRange(header.value, header.name.length));
   }

@@ -6,7 +6,7 @@ import type { ZodTypeProvider } from 'fastify-type-provider-zod';
 import { anonymousPrincipal } from '../../protocols/access/principals.ts';
 import type { Peer } from '../../protocols/net/listener.ts';
 import type { Logger } from '../../protocols/port/index.ts';
-import { freeIfLarge } from '../../storage/base/free-buffer.ts';
+import { assertNotFreed, CHECKS_BUFFERS, freeIfLarge } from '../../storage/base/free-buffer.ts';
 import type { ListenerConfig } from '../config/broker-config.ts';
 import type { SeriesEngine } from '../series/engine.ts';
 import { HttpAuthenticator } from './auth/authenticator.ts';
@@ -290,6 +290,7 @@ function guardEveryRequest(
   // A handler can still refuse the request, so only its status shows that a device's new password works.
   server.addHook('onSend', ({ caller }, { statusCode }, payload, done) => {
     if (statusCode < 400) caller?.login.onAccepted?.();
+    if (CHECKS_BUFFERS && payload instanceof Uint8Array) assertNotFreed(payload);
     done(null, payload);
   });
 }

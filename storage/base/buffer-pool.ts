@@ -5,7 +5,7 @@
 // interval did not need. A full pool evicts from the least recently used size class.
 import { assert } from './assert.ts';
 import type { Clock, Timer } from './environment.ts';
-import { freeBuffer } from './free-buffer.ts';
+import { CHECKS_BUFFERS, freeBuffer } from './free-buffer.ts';
 import { Semaphore } from './semaphore.ts';
 
 /** Range of buffer sizes that a pool reuses by default. */
@@ -13,8 +13,6 @@ export const POOLED_BUFFER_BYTES_MIN = 2 * 1024;
 export const POOLED_BUFFER_BYTES_MAX = 4 * 1024 * 1024;
 export const SWEEP_INTERVAL_MS = 2_000;
 
-/** The test suites set this, so that a use after a release reads wrong bytes at once instead of under load. */
-const OVERWRITES_RELEASED = process.env['POLYLOG_TEST_OVERWRITE'] === '1';
 const OVERWRITE_BYTE = 0xdb;
 
 interface SizeClass {
@@ -92,7 +90,7 @@ export class BufferPool {
   release(buffer: Buffer): void {
     const sizeClass = this.#classFor(buffer.length);
     if (sizeClass?.size !== buffer.length) return;
-    if (OVERWRITES_RELEASED) {
+    if (CHECKS_BUFFERS) {
       const isFree = sizeClass.free.some((free) => free.buffer === buffer.buffer);
       assert(!isFree, 'a buffer is released only once');
       buffer.fill(OVERWRITE_BYTE);

@@ -3,6 +3,7 @@
 // finished batches stay in place.
 
 import { assert } from '../base/assert.ts';
+import { assertNotFreed, CHECKS_BUFFERS } from '../base/free-buffer.ts';
 import type { BatchOptions } from '../base/log-types.ts';
 import {
   KEY_LENGTH,
@@ -508,6 +509,7 @@ export class BatchWriter {
   }
 
   #copy(source: Uint8Array, start: number, end: number, to: number): void {
+    if (CHECKS_BUFFERS) assertNotFreed(source);
     assert(start >= 0 && start <= end && end <= source.length, 'a slice lies within its source');
     const bytes = this.#bytes;
     const length = end - start;

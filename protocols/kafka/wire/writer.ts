@@ -5,6 +5,7 @@
 // Shared chunks, which are cached record batches, are not copied but interleaved with the buffer when it is written.
 
 import type { BufferPool } from '../../../storage/base/buffer-pool.ts';
+import { assertNotFreed, CHECKS_BUFFERS } from '../../../storage/base/free-buffer.ts';
 import { unrepresentable, WireError } from './errors.ts';
 import type { RefCountedBytes } from './ref-counted-bytes.ts';
 
@@ -75,6 +76,7 @@ export class WireWriter {
       stream.write(bufferedBytes, recycle ?? onWritten);
       return;
     }
+    if (CHECKS_BUFFERS) for (const chunk of shared) assertNotFreed(chunk.shared.bytes);
     this.#sharedChunks = [];
     stream.cork();
     for (const { bytes, shared: ref } of interleaveChunks(bufferedBytes, shared))

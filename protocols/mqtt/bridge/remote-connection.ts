@@ -9,6 +9,7 @@ import mqttPacket, {
   type ISubscription,
   type Packet,
 } from 'mqtt-packet';
+import { assertNotFreed, CHECKS_BUFFERS } from '../../../storage/base/free-buffer.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { BRIDGE_PROPERTY } from '../../mapping/bridge-names.ts';
 import type { BridgeOptions, Clock } from '../../port/index.ts';
@@ -218,6 +219,7 @@ export class RemoteConnection {
       stream.cork();
       process.nextTick(() => stream.uncork());
     }
+    if (CHECKS_BUFFERS) assertNotFreed(bytes);
     stream.write(bytes, onWritten);
     this.#watch.onWritten(bytes.length);
   }

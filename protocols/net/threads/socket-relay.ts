@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { pollSockets } from '../../../storage/base/event-loop.ts';
-import { freeWhenWritten } from '../../../storage/base/free-buffer.ts';
+import { assertNotFreed, CHECKS_BUFFERS, freeWhenWritten } from '../../../storage/base/free-buffer.ts';
 import { noteWindow, slicePackets } from '../packet-slices.ts';
 import { LOCAL_SOCKETS } from '../socket-source.ts';
 import { setTcpKeepalive } from '../tcp-keepalive.ts';
@@ -64,6 +64,7 @@ export class SocketRelay {
   }
 
   write(bytes: Buffer): void {
+    if (CHECKS_BUFFERS) assertNotFreed(bytes);
     const stream = this.#stream;
     const chunk = stream.writableLength === 0 ? bytes : detached(bytes);
     stream.write(chunk, freeWhenWritten(chunk));

@@ -1,5 +1,7 @@
 // A backup target in a directory. A child process makes the file system calls: on a hung mount they would occupy
 // libuv's thread pool, which the hub's writes need, and any blocked thread would keep the hub from exiting.
+
+import { assertNotFreed, CHECKS_BUFFERS } from '../../../storage/base/free-buffer.ts';
 import type { WorkerProcess } from '../../../storage/base/relayed-process.ts';
 import { startWorkerProcess } from '../../../storage/base/start-worker.ts';
 import type { FileReply, FileRequest } from './directory.worker.ts';
@@ -46,6 +48,7 @@ export class DirectoryTarget implements BackupTarget {
 
   async put(key: string, bytes: Uint8Array, signal?: AbortSignal): Promise<void> {
     checkKey(key);
+    if (CHECKS_BUFFERS) assertNotFreed(bytes);
     checkSize(key, bytes.length);
     const sharedWith = await this.#call('put', [key, bytes], signal, bytes.length);
     if (sharedWith === undefined) {

@@ -1,5 +1,6 @@
 // A backup target under a prefix of an S3 bucket.
 
+import { assertNotFreed, CHECKS_BUFFERS } from '../../../storage/base/free-buffer.ts';
 import { S3Client, type S3Response } from './s3-client.ts';
 import { errorCodeOf, parseListing } from './s3-xml.ts';
 import {
@@ -50,6 +51,7 @@ export class S3Target implements BackupTarget {
   }
 
   async put(key: string, body: Uint8Array, signal?: AbortSignal): Promise<void> {
+    if (CHECKS_BUFFERS) assertNotFreed(body);
     checkSize(key, body.length);
     const exists = new TargetError('exists', `object ${key} already exists in ${this.#location}`);
     // Some servers accept If-None-Match and ignore it. A sink detects them by writing an object twice.

@@ -1,5 +1,6 @@
 // Combines the frames that one tick sends to a socket into one write.
 import type { Writable } from 'node:stream';
+import { assertNotFreed, CHECKS_BUFFERS } from '../../../storage/base/free-buffer.ts';
 import { byteLengthOf } from './frames.ts';
 
 /** Up to this size, a copy into Node's buffer pool is cheaper than a vectored write. */
@@ -27,6 +28,7 @@ export class SocketWriter {
     if (callbacks.length === 0) return;
     this.#chunks = [];
     this.#callbacks = [];
+    if (CHECKS_BUFFERS) chunks.forEach(assertNotFreed);
     const onWritten = (): void => {
       for (const callback of callbacks) callback();
     };

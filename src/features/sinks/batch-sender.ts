@@ -2,6 +2,7 @@
 // records before it finds a record at fault.
 
 import type { Clock } from '../../../protocols/port/index.ts';
+import { assertNotFreed, CHECKS_BUFFERS } from '../../../storage/base/free-buffer.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Destination } from './destination.ts';
 import type { PendingBatch, PendingRecords } from './pending-records.ts';
@@ -89,6 +90,7 @@ export class BatchSender {
 
   /** Throws after an outage, and {@link RecordsHeld} if the first record may or may not be at fault. */
   async send(writer: PartitionWriter, batch: PendingBatch): Promise<SendResult> {
+    if (CHECKS_BUFFERS) for (const { value } of batch.records) if (value !== null) assertNotFreed(value);
     const { clock, destination, batchRecordsMax } = this.#context;
     const { offset } = batch.records[0]!;
     const isProven = this.suspects.isProven(offset);

@@ -3,6 +3,7 @@
 
 import { BufferPool } from '../../../../storage/base/buffer-pool.ts';
 import type { Clock } from '../../../../storage/base/environment.ts';
+import { assertNotFreed, CHECKS_BUFFERS } from '../../../../storage/base/free-buffer.ts';
 import { runSliced } from '../../../../storage/base/scheduler.ts';
 import { writtenPartOf } from '../../../net/sliced-writes.ts';
 import { SOCKET_MEMORY } from '../../../net/socket-memory.ts';
@@ -289,6 +290,7 @@ export class Output implements Borrower {
    * would fill every output, and the hub's own delay would count as that of the clients.
    */
   writeRun(packets: Buffer): void {
+    if (CHECKS_BUFFERS) assertNotFreed(packets);
     if (packets.length <= BUFFER_BYTES[1]) this.writeShared(packets);
     else if (!this.#closed) this.#addChunk(packets);
   }
@@ -299,6 +301,7 @@ export class Output implements Borrower {
    */
   writeReference(bytes: Buffer, onUnused?: () => void): void {
     if (this.#closed) return;
+    if (CHECKS_BUFFERS) assertNotFreed(bytes);
     if (this.#sharedPacket !== undefined) this.#copyShared(0);
     this.#hasReference = true;
     this.#noteLarge(bytes);
@@ -375,6 +378,7 @@ export class Output implements Borrower {
     const sharedPacket = this.#sharedPacket;
     if (sharedPacket !== undefined) {
       this.#sharedPacket = undefined;
+      if (CHECKS_BUFFERS) assertNotFreed(sharedPacket);
       this.sink.write(sharedPacket);
       return;
     }
@@ -387,6 +391,7 @@ export class Output implements Borrower {
     this.#finishChunk();
     const chunks = this.#takeChunks();
     if (chunks.length > 1) this.sink.cork();
+    if (CHECKS_BUFFERS) for (const { bytes } of chunks) assertNotFreed(bytes);
     for (const { bytes, onWritten } of chunks) this.sink.write(bytes, onWritten);
     if (chunks.length > 1) this.sink.uncork();
   }

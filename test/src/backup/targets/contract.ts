@@ -2,6 +2,7 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { expect, test } from 'vitest';
 import type { BackupTarget } from '../../../../src/backup/targets/index.ts';
+import { freeBuffer } from '../../../../storage/base/free-buffer.ts';
 
 export async function keysOf(target: BackupTarget, prefix = ''): Promise<string[]> {
   const keys = [];
@@ -31,6 +32,13 @@ export function targetContract(shared: () => BackupTarget): void {
     for (const other of [content, 'second'])
       await expect(target.put(key, Buffer.from(other))).rejects.toMatchObject({ code: 'exists' });
     expect(`${await target.get(key)}`).toBe(content);
+  });
+
+  test('stores no empty object in place of a freed buffer', async () => {
+    const [target, key, bytes] = [shared(), randomUUID(), Buffer.alloc(10_000)];
+    freeBuffer(bytes);
+    await expect(target.put(key, bytes)).rejects.toThrow('a freed buffer is not used');
+    expect(await keysOf(target, key)).toEqual([]);
   });
 
   test('lets exactly one of several writers of a key succeed', async () => {
