@@ -90,7 +90,6 @@ export class BatchSender {
 
   /** Throws after an outage, and {@link RecordsHeld} if the first record may or may not be at fault. */
   async send(writer: PartitionWriter, batch: PendingBatch): Promise<SendResult> {
-    if (CHECKS_BUFFERS) for (const { value } of batch.records) if (value !== null) assertNotFreed(value);
     const { clock, destination, batchRecordsMax } = this.#context;
     const { offset } = batch.records[0]!;
     const isProven = this.suspects.isProven(offset);
@@ -129,6 +128,7 @@ export class BatchSender {
     batch: SinkBatch,
     write: (batch: SinkBatch, signal: AbortSignal) => Promise<WriteOutcome | undefined>,
   ): Promise<WriteOutcome | undefined> {
+    if (CHECKS_BUFFERS) for (const { value } of batch.records) if (value !== null) assertNotFreed(value);
     const { destination, call } = this.#context;
     const undecodable = batch.records.find(({ fault }) => fault !== undefined);
     if (undecodable !== undefined) throw undecodable.fault;
