@@ -1,21 +1,8 @@
-import { join } from 'node:path';
 import { describe, expect, test, vi } from 'vitest';
-import { inspect } from '../../helpers/inspect.ts';
 import { eventually } from '../../helpers/wait.ts';
-import { type Fleet, MODES, startFleet } from '../customers/fixture.ts';
-import {
-  consumeReadings,
-  filesWithSecrets,
-  kafkaOf,
-  recordsOf,
-  seriesCount,
-  TOML,
-  withoutSecrets,
-  writeHistory,
-} from './fixture.ts';
-
-const topicsOf = async (fleet: Fleet, path: string): Promise<string[]> =>
-  (await fleet.api(path)).body.items.map(({ topic }) => topic).sort();
+import { MODES, startFleet } from '../customers/fixture.ts';
+import { filesWithSecrets, kafkaOf, recordsOf, TOML, writeHistory } from './fixture.ts';
+import { eraseOneDevice, topicsOf } from './one-device.ts';
 
 test('names the Parquet sinks that have the topics of a device', { timeout: 120_000 }, async () => {
   const sink = (name: string, topic: string) =>
@@ -27,62 +14,14 @@ test('names the Parquet sinks that have the topics of a device', { timeout: 120_
   expect(out).not.toContain('sink "other"');
 });
 
+// erase.slow.test.ts runs this on one node.
+test.for(MODES.slice(1))(
+  'erases every kind of message of one device (%s)',
+  { timeout: 120_000 },
+  eraseOneDevice,
+);
+
 describe.each(MODES)('%s', { timeout: 120_000 }, (mode) => {
-  test('erases every kind of message of one device, and keeps all other records as they are', async () => {
-    const fleet = await startFleet(mode, { toml: TOML });
-    await writeHistory(fleet);
-    const directory = fleet.cluster?.directory ?? fleet.directory;
-    const before = await recordsOf(fleet.nodes[0]);
-    for (const node of fleet.nodes) expect(await seriesCount(node, 'a-1')).toBe(300);
-    expect(await topicsOf(fleet, 'mqtt/last-values?filter=status/%23')).toEqual([
-      'status/a-1',
-      'status/a-10',
-    ]);
-    expect(await filesWithSecrets(directory)).not.toEqual([]);
-
-    for (const name of ['+', '#', '@all', 'a-', 'a-1/s1', 'a-1 a-2'])
-      expect(await fleet.polylog(`devices erase ${name} --yes`), name).not.toMatchObject({ exitCode: 0 });
-    for (const [name, status] of [
-      ['+', 400],
-      ['@all', 400],
-      ['a-2', 404],
-    ]) {
-      const body = { devices: [{ name: 'a-1' }, { name }], confirm: true };
-      expect(await fleet.api('device-logins:erase', body)).toMatchObject({ status });
-    }
-    const person = await fleet.person('acme');
-    const request = { devices: [{ name: 'a-1' }], confirm: true };
-    expect(await person.api('device-logins:erase', request)).toMatchObject({ status: 403 });
-    expect((await fleet.polylog('devices erase a-1')).out).toMatch(
-      /readings\/a-1\/#.*receipts\/a-1.* rejects\n.*Does not reach.*bridged.*Nothing was erased/s,
-    );
-    expect((await fleet.api('device-erasures')).body.items).toEqual([]);
-    expect(await recordsOf(fleet.nodes[0])).toEqual(before);
-
-    expect(await fleet.polylog('devices erase a-1 --yes')).toMatchObject({
-      exitCode: 0,
-      out: expect.stringContaining('Devices erased: 1.'),
-    });
-    expect(await filesWithSecrets(directory)).toEqual([]);
-    for (const node of fleet.nodes) {
-      expect(await recordsOf(node)).toEqual(withoutSecrets(before));
-      expect([await seriesCount(node, 'a-1'), await seriesCount(node, 'a-10')]).toEqual([0, 300]);
-    }
-    expect(await topicsOf(fleet, 'mqtt/retained?filter=%23')).toEqual(['commands/a-10/limit', 'status/a-10']);
-    expect(await topicsOf(fleet, 'delayed/messages')).toEqual(['commands/a-10/horn']);
-    expect(await topicsOf(fleet, 'mqtt/last-values?filter=%2B/a-1/%23')).toEqual([]);
-    expect(await topicsOf(fleet, 'mqtt/last-values?filter=status/%23')).toEqual(['status/a-10']);
-    const values = await consumeReadings(fleet);
-    expect(values.filter((value) => !value.startsWith('{'))).toEqual(['keyless commit', 'commit', 'commit']);
-    expect(values).toHaveLength(303);
-    expect((await fleet.polylog('devices erasures')).out).toMatch(/a-1 +done/);
-
-    if (mode !== 'one node') return;
-    await fleet.stop();
-    expect(await filesWithSecrets(directory)).toEqual([]);
-    expect(await inspect(join(directory, 'data'))).toMatchObject({ exitCode: 0, errors: [], warnings: [] });
-  });
-
   test('a move with --erase shows the new customer only later messages', async () => {
     const fleet = await startFleet(mode);
     const [acme, borg] = [await fleet.person('acme'), await fleet.person('borg')];

@@ -1,17 +1,6 @@
-// A Parquet sink through restores of its hub. test/interop/restore.ts runs the same scenarios with PostgreSQL.
-import { it, onTestFinished } from 'vitest';
-import { temporaryDirectory } from '../../../helpers/hub-process.ts';
-import { rowsOf } from '../../../helpers/parquet-files.ts';
-import { Hubs, RESTORE_SCENARIOS } from '../../../helpers/sink-restores.ts';
+// A Parquet sink through restores of its hub. parquet-restores.slow.test.ts runs the first scenario.
+import { it } from 'vitest';
+import { RESTORE_SCENARIOS } from '../../../helpers/sink-restores.ts';
+import { runWithParquet } from './parquet-restores.ts';
 
-it.each(Object.entries(RESTORE_SCENARIOS))('%s', async (_title, scenario) => {
-  const { path, remove } = temporaryDirectory();
-  onTestFinished(remove);
-  await using hubs = new Hubs({
-    keys: { url: `file://${path}` },
-    column: { type: 'int64' },
-    values: async () => (await rowsOf(path, 'plant')).map(({ n }) => Number(n)),
-  });
-  await hubs.start('original');
-  await scenario(hubs);
-});
+it.each(Object.entries(RESTORE_SCENARIOS).slice(1))('%s', (_title, scenario) => runWithParquet(scenario));
