@@ -1,6 +1,7 @@
 // Share consumers of the Java client, librdkafka and franz-go, and Kafka's tools for share groups.
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
+import { sum } from '../../storage/base/sum.ts';
 import { run } from '../helpers/child.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import type { InteropCase, ProgramName } from './case.ts';
@@ -82,6 +83,49 @@ const clientCases = CLIENTS.map(
   }),
 );
 
+const WORKERS: typeof CLIENTS = [
+  ['the Java client', 'java-clients', (args) => runJava('ShareWorkers', args)],
+  [
+    'librdkafka',
+    'python-kafka',
+    (args) => pythonWithKafka(join(import.meta.dirname, 'clients', 'python-share-workers.py'), args),
+  ],
+];
+
+const backlogCases = WORKERS.map(
+  ([client, program, work]): InteropCase => ({
+    name: `share groups with ${client}: one worker takes a small backlog, unless max.poll.records spreads it`,
+    needs: [program],
+    timeoutMs: 120_000,
+    run: () =>
+      withDedicatedHub(CONFIG, async ({ kafkaPort, adminPort }) => {
+        await callAdmin(adminPort, 'POST', 'topics', { topic: NAME, partitions: 4 });
+        const producer = await RawKafka.connect(kafkaPort);
+        const jobs = Array.from({ length: 100 }, () => ({
+          key: null,
+          value: Buffer.from('job'),
+          headers: [],
+        }));
+        const batch = recordBatch(jobs, { timestampsMs: jobs.map(() => Date.now()) });
+        for (const partition of [0, 1, 2, 3])
+          assert.equal((await producer.produce(NAME, partition, batch)).error, 0);
+        producer.close();
+        async function pollsOf(queue: string, ...recordsMax: string[]): Promise<number[][]> {
+          await callAdmin(adminPort, 'PATCH', `queues/${queue}/settings`, {
+            settings: { 'share.auto.offset.reset': 'earliest' },
+          });
+          const output = await work([`${kafkaPort}`, queue, NAME, '400', ...recordsMax]);
+          return lines(output).map((line) => line.split(' ').map(Number));
+        }
+        assert.deepEqual(await pollsOf('default'), [[0, 400]]);
+        const polls = await pollsOf('spread', '10');
+        const shares = [0, 1].map((worker) => sum(polls, ([by, count]) => (by === worker ? count! : 0)));
+        assert(polls.every(([, count]) => count! <= 10) && Math.min(...shares) >= 100, JSON.stringify(polls));
+        assert.equal(shares[0]! + shares[1]!, 400);
+      }),
+  }),
+);
+
 const toolCase: InteropCase = {
   name: 'share groups with kafka-share-groups: reset, list, describe and delete',
   needs: ['kafka-tools'],
@@ -105,4 +149,4 @@ const toolCase: InteropCase = {
     }),
 };
 
-export const shareGroupCases: readonly InteropCase[] = [...clientCases, toolCase];
+export const shareGroupCases: readonly InteropCase[] = [...clientCases, ...backlogCases, toolCase];
