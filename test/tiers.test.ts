@@ -40,6 +40,14 @@ it('has no test whose random choices cannot be repeated', () => {
   expect(sources.filter(([, text]) => /Math\.random/.test(text)).map(([file]) => file)).toEqual([]);
 });
 
+it('has a README that lists every variable that sets a number of runs', () => {
+  const rows = readFileSync('test/README.md', 'utf8')
+    .match(/^\| `POLYLOG_.*? \|/gm)
+    .join();
+  const used = sources.flatMap(([, text]) => text.match(/\bPOLYLOG_[A-Z_]+_(?:RUNS|ROUNDS|KILLS)\b/g) ?? []);
+  expect(used.filter((name) => !rows.includes(name))).toEqual([]);
+});
+
 it.each(['test/a.slwo.test.ts', 'test/src/a.cluster.ts', 'test/a.spec.ts'])('gives %s no tier', (file) => {
   expect(tiersOf(file)).toEqual([]);
 });
@@ -47,6 +55,7 @@ it.each(['test/a.slwo.test.ts', 'test/src/a.cluster.ts', 'test/a.spec.ts'])('giv
 it.each([
   [[], [], []],
   [[], ['test/cluster', 'cluster', 'test/limits/', 'open.browser'], []],
+  [['*'], ['eras'], ['cluster', 'limits', 'browser', 'habits', 'comparison', 'controllers']],
   [['habits'], ['slow-links'], ['habits']],
   [[], ['test/cluster/upgrade.cluster.ts', 'open.browser.ts:12'], ['cluster', 'browser']],
 ])('adds to the projects %j and the filters %j only the long suites %j', (projects, filters, suites) => {

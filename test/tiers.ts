@@ -32,7 +32,7 @@ export function selectTiers(projects: readonly string[], filters: readonly strin
   return (Object.keys(TIERS) as Tier[]).filter(
     (tier) =>
       NODE_ONLY.includes(tier) ||
-      projects.includes(tier) ||
+      projects.some((pattern) => matchesGlob(tier, pattern)) ||
       names.some((name) => matchesGlob(name, basename(TIERS[tier].include[0]!))),
   );
 }

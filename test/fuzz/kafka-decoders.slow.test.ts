@@ -1,6 +1,6 @@
 // Fuzzes the Kafka request decoders with mutated golden requests and random bytes. Every input must decode or throw a
 // WireError. Element count and retained memory (see decoder-memory.ts) must be bounded by the request size. Set
-// KAFKA_FUZZ_ROUNDS=100 for a longer run.
+// POLYLOG_FUZZ_ROUNDS=100 for a longer run.
 
 import { join } from 'node:path';
 import { fc } from '@fast-check/vitest';
@@ -12,7 +12,7 @@ import type { Fields } from '../../protocols/kafka/wire/schema.ts';
 import { run } from '../helpers/child.ts';
 import { goldenRequests } from './golden-requests.ts';
 
-const ROUNDS = Number(process.env['KAFKA_FUZZ_ROUNDS'] ?? 1);
+const ROUNDS = Number(process.env['POLYLOG_FUZZ_ROUNDS'] ?? 1);
 const BUDGET_BYTES_MIN = 1024 * 1024;
 const BUDGET_PER_BYTE = 8;
 /** Allows for a busy machine; the tests normally take seconds. */

@@ -158,10 +158,13 @@ const SECOND_PROCESS = '--second-process';
 const CASE_MS = 60_000;
 const SUITE_MS = 3_600_000;
 
-/** `npm run test:interop -- TEXT` runs the cases whose name contains TEXT, and `-- --sample` runs the sample. */
+/** `npm run test:interop -- TEXT...` runs the cases whose name contains a TEXT, and `-- --sample` runs the sample. */
 const only = process.argv[2] ?? '';
+const texts = [only, ...process.argv.slice(3)].map((text) => text.toLowerCase());
 const selected = cases.filter((testCase) =>
-  only === '--sample' ? SAMPLE.has(testCase) : testCase.name.includes(only),
+  only === '--sample'
+    ? SAMPLE.has(testCase)
+    : texts.some((text) => testCase.name.toLowerCase().includes(text)),
 );
 
 const directory = temporaryDirectory();

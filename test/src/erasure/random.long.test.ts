@@ -1,5 +1,5 @@
 // Mixes publishes, transactions, compression, assignments, erasures and kills, and compares every reader with a model.
-// An erasure runs in the background of the steps that follow it. POLYLOG_TEST_SEEDS=2,3 selects other seeds.
+// An erasure runs in the background of the steps that follow it. POLYLOG_ERASURE_RUNS and _FIRST select the seeds.
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { copyCrashImage } from '../../helpers/crash-image.ts';
@@ -11,7 +11,8 @@ import { type Fleet, MODES, openFleet, startFleet } from '../customers/fixture.t
 import { compressAll, consumeReadings, filesWithSecrets, kafkaOf, recordsOf } from './fixture.ts';
 import { lineOf, type Message, Model } from './model.ts';
 
-const SEEDS = (process.env.POLYLOG_TEST_SEEDS ?? '1').split(',').map(Number);
+const FIRST = Number(process.env['POLYLOG_ERASURE_FIRST'] ?? 1);
+const SEEDS = Array.from({ length: Number(process.env['POLYLOG_ERASURE_RUNS'] ?? 1) }, (_, at) => FIRST + at);
 const ROUNDS = 2;
 const DEVICES = ['a-1', 'a-10', 'b-1'];
 const CUSTOMERS = ['acme', 'borg'];

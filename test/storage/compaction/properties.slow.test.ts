@@ -131,7 +131,7 @@ describe('a compacted log', () => {
           await expectHeaders(disk, sequences);
           expect(disk.fixture.log.events.filter(({ level }) => level === 'error')).toEqual([]);
         }),
-        { numRuns: Number(process.env['RUNS'] ?? 50) },
+        { numRuns: Number(process.env['POLYLOG_PROPERTY_RUNS'] ?? 50) },
       ),
     300_000,
   );
