@@ -59,12 +59,7 @@ describe.each([1, 3])('on %i node(s)', (nodes) => {
         await recover();
       };
       for (const hub of hubs.slice(0, 2)) await changeRelease(hub);
-      await runCommandModel(
-        { ports, isMixed: true, restart: (index) => changeRelease(hubs[index]!) },
-        seed,
-        400,
-        3,
-      );
+      await runCommandModel({ ports, restart: (index) => changeRelease(hubs[index]!) }, seed, 400, 3);
     },
   );
 });

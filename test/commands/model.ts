@@ -12,8 +12,6 @@ import { type Command, ModelledDevice } from './modelled-device.ts';
 
 /** One hub or a cluster with the rules of `init --fleet`, receipts, and the password "secret" for every user. */
 export interface Site {
-  /** A node may run the last release. */
-  readonly isMixed?: boolean;
   /** One for each node. */
   ports(listener: 'mqtt' | 'http'): readonly number[];
   /** Stops a node, and returns when it serves again. */
@@ -164,10 +162,7 @@ class Model {
 
   async #add(name: string): Promise<ModelledDevice> {
     const devices = [{ name, password: 'secret' }];
-    let status = await this.#post('device-logins:add', { devices, leftovers: 'keep' });
-    // The last release does not know that field.
-    if (status === 400 && this.#site.isMixed) status = await this.#post('device-logins:add', { devices });
-    expect(status).toBe(200);
+    expect(await this.#post('device-logins:add', { devices, leftovers: 'keep' })).toBe(200);
     return new ModelledDevice(name);
   }
 

@@ -219,7 +219,7 @@ export class Backlogs implements BacklogGuard, Service {
     return { segments: this.#localSpared(limit), givenUpEnds };
   }
 
-  /** Omits the nodes that do not answer, such as those of an earlier release. */
+  /** Omits the nodes that do not answer. */
   async #askAll<Reply>(
     method: string,
     limit: Limit,
