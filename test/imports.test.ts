@@ -16,7 +16,7 @@ const LAYERS = {
     'client network handlers requests quotas security configs shares fetch groups transactions records messages wire',
   'protocols/mqtt/': 'admin bridge server fleet delivery sessions wire',
   'protocols/mqtt/server/': 'handlers pacing input transports cluster standalone system security',
-  'protocols/mqtt/fleet/': 'added commands devices',
+  'protocols/mqtt/fleet/': 'silence added commands devices',
   'protocols/mqtt/delivery/': 'work-queues share retained last durable dispatch backlog order',
   'protocols/mqtt/sessions/': 'persistence publish live outcomes events state-records subscriptions',
   'protocols/mqtt/wire/': 'output records limits packets',

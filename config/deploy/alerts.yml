@@ -186,6 +186,19 @@ groups:
         annotations:
           summary: "Access rules deny MQTT publishes, subscriptions, wills or client IDs on {{ $labels.instance }}"
           description: "The device may not notice. Run polylog status for the user, the topic and the missing rule."
+      - alert: PolylogDevicesSilent
+        expr: sum by (job) (polylog_mqtt_silent_devices) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Devices without a reading within mqtt.silent_after: {{ $value }}"
+          description: "Run polylog devices list --state silent."
+      - alert: PolylogSilenceCheckSuspended
+        expr: polylog_mqtt_silence_check_suspended == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot detect silent devices"
+          description: "Run polylog status for the cause."
       - alert: PolylogWriterThrottled
         expr: polylog_quota_throttled_writers > 0
         for: 15m

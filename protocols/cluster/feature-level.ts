@@ -15,6 +15,8 @@ export const FEATURE_LEVELS = {
   'oldest-point': 12,
   /** An older node would give a customer's client a second session under its unqualified ID, and another shared group. */
   'customer-names': 11,
+  /** An older node refuses a device list with the warning `silent` or a last message, and cannot order by that. */
+  'device-activity': 12,
 } as const satisfies Record<string, number>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;

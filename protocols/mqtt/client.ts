@@ -18,6 +18,7 @@ import type { QueueSubscriptions } from './delivery/work-queues/queue-subscripti
 import type { Forecasts } from './fleet/commands/forecast.ts';
 import type { Devices } from './fleet/devices/devices.ts';
 import type { DeviceDirectory } from './fleet/devices/directory.ts';
+import type { SilenceCheck } from './fleet/silence/silence-check.ts';
 import type { HookClient, Hooks } from './hooks.ts';
 import type { MqttOptions } from './options.ts';
 import type { InputLosses } from './server/input/input-losses.ts';
@@ -56,6 +57,7 @@ export interface Context {
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly dispatchers: Dispatchers;
   readonly devices: Devices;
+  readonly silence: SilenceCheck;
   readonly deviceClocks: DeviceClocks;
   readonly inputLosses: InputLosses;
   readonly slowPackets: SlowPackets;

@@ -43,6 +43,7 @@ import { Forecasts } from './fleet/commands/forecast.ts';
 import { StoredQueues } from './fleet/commands/stored-queues.ts';
 import { Devices } from './fleet/devices/devices.ts';
 import type { DeviceDirectory } from './fleet/devices/directory.ts';
+import { SilenceCheck } from './fleet/silence/silence-check.ts';
 import type { Hooks } from './hooks.ts';
 import { ALLOW_ALL } from './hooks.ts';
 import { collectCounters, collectGauges } from './metrics.ts';
@@ -219,6 +220,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     if (changesRouting && this.#context !== undefined) this.#reroute(this.#context.routes);
     this.#context?.lastValues.reconfigure();
     this.#context?.devices.reconfigure();
+    this.#context?.silence.wake();
     this.#context?.addresses.update();
     if (newOptions.keptLifetimeMs === undefined) void this.#hub.commandCutoffs.noteUpgrade();
     if (changesSysInterval) this.#context?.sys.intervalChanged();
@@ -312,6 +314,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#backfill?.close();
     this.#added?.close();
     await this.#bridges?.close();
+    context?.silence.close();
     context?.addresses.close();
     context?.sys.close();
     context?.directory.close();
@@ -328,6 +331,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   /** Resolves when all connections are closed and their wills are published. */
   async #stop(how: 'drain' | 'destroy', onProgress?: () => void): Promise<void> {
     this.#onStopProgress = onProgress;
+    this.#context?.silence.close();
     this.#portGate?.close();
     const stopped = this.#listeners.map((listener) => listener.tcp.stop());
     if (this.#options.bridges.length > 0) await this.#bridges?.close();
@@ -457,6 +461,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       hub,
       options,
       lastValues,
+      silence: new SilenceCheck(hub, sessions, devices, lastValues),
       deviceClocks,
       oversized,
       addresses: new AddressWatch(hub, outcomes),

@@ -48,6 +48,7 @@ export function collectGauges(
     tree,
     budgets,
     devices,
+    silence,
     outcomes,
     lastValues,
     order,
@@ -79,6 +80,7 @@ export function collectGauges(
   sink.add('mqtt_retained_messages', retained.count);
   sink.add('mqtt_retained_bytes', retained.byteLength);
   if (sink.ignoresGauges) return;
+  silence.collect(sink);
   let inflight = 0;
   for (const { session } of clients.values()) inflight += session?.inflightCount ?? 0;
   sink.add('mqtt_inflight', inflight);

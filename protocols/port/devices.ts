@@ -1,6 +1,7 @@
 // MQTT devices: connected clients, offline sessions and recently seen client IDs.
 
 import type { ErasedMessages } from './erasures.ts';
+import type { LastValuesGap } from './last-values.ts';
 import type { QueueSize } from './mqtt-inspector.ts';
 import type { AppendRejected } from './partition.ts';
 import type { Denial, Principal } from './security.ts';
@@ -30,8 +31,18 @@ export type DisconnectReason =
  * - `duplicate-id`: its connections keep taking each other over.
  * - `refused`: it is offline, and its last CONNECT was refused.
  * - `denied`: it is in {@link DeviceQuery.denied}.
+ * - `silent`: it has had no reading within its limit of `mqtt.silent_after`.
  */
-export type DeviceWarning = 'flapping' | 'duplicate-id' | 'refused' | 'denied';
+export type DeviceWarning = 'flapping' | 'duplicate-id' | 'refused' | 'denied' | 'silent';
+
+export interface SilentDevices {
+  readonly count: number;
+  /** The one whose last reading is the latest. */
+  readonly newest: { readonly name: string; readonly sinceMs: number } | undefined;
+}
+
+/** Why no device becomes silent. With `clock`, the hub's clock is in doubt. */
+export type SilenceSuspension = LastValuesGap | 'clock' | 'no-last-values' | 'feature-level';
 
 export interface DeviceOrigin {
   /** Undefined for an anonymous client. */
@@ -78,6 +89,8 @@ export interface DeviceView extends DeviceConnection, QueueSize {
   readonly removedAtMs?: number | undefined;
   readonly neverConnected: boolean;
   readonly lastSeenMs: number | undefined;
+  /** Set with the warning `silent`. */
+  readonly silentSinceMs?: number | undefined;
   /** In about the last hour. */
   readonly reconnects: number;
   readonly lastRefusal: DeviceRefusal | undefined;
@@ -287,6 +300,9 @@ export interface MqttDeviceAdmin {
   deleteLeftovers(name: string, removedAtMs: number): Promise<AppendRejected | undefined>;
   /** Deletes the retained messages of the filters that an erasure includes. Resolves with whether none is left. @internal */
   eraseRetained(filters: readonly string[], includes: ErasedMessages['includes']): Promise<boolean>;
+  /** Among the devices that this node coordinates. */
+  silent(): SilentDevices;
+  silenceSuspension(): SilenceSuspension | undefined;
   /** The added or removed devices whose sessions this node cannot update, with the cause. */
   changeProblem(): string | undefined;
   /** Why some of this node's client events cannot be written now. */

@@ -79,12 +79,21 @@ export interface HubSettings {
   readonly receiptsTopic?: string | undefined;
   /** `mqtt.receipts_for`; undefined if every MQTT topic gets receipts. */
   readonly receiptFilters?: readonly string[] | undefined;
+  /** `mqtt.silent_after`; undefined if no device can be silent. */
+  readonly silenceLimits?: readonly SilenceLimit[] | undefined;
   /** Undefined for the default topics. Read it through `deviceTopicsOf`. */
   readonly deviceTemplates?: DeviceTemplates | undefined;
   /** All of `[[schema_binding]]`. `TopicConfig.validation` has those of one topic. */
   readonly schemaBindings?: readonly SchemaBinding[];
   /** Partition count of each internal topic. */
   readonly statePartitions: number;
+}
+
+export interface SilenceLimit {
+  /** A device's name, or a prefix and `*`. */
+  readonly pattern: string;
+  /** Absent if the devices are exempt. */
+  readonly limitMs?: number | undefined;
 }
 
 /** How long commands wait with `mqtt.keep_commands = true` alone. */

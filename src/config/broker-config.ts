@@ -8,6 +8,7 @@ import type {
   DeviceTemplates,
   ListenerSecurity,
   Quota,
+  SilenceLimit,
   SinkOptions,
 } from '../../protocols/port/index.ts';
 import type { BackupConfig } from './backup.ts';
@@ -94,6 +95,8 @@ export interface TopicDefaults {
   readonly receiptsTopic?: string;
   /** `mqtt.receipts_for`. */
   readonly receiptFilters?: readonly string[];
+  /** `mqtt.silent_after`, unless it sets no limit. */
+  readonly silenceLimits?: readonly SilenceLimit[];
   /** `[device_topics]`, unless it has the defaults. */
   readonly deviceTemplates?: DeviceTemplates;
   /** Auto-creation stops at this many topics, excluding internal topics. */

@@ -56,6 +56,10 @@ function* valuesUnder(tree: RawConfig, node: SchemaNode, path: Path): Generator<
     }
     case 'value': {
       const raw = valueAt(tree.values, path);
+      if (node.type === 'map') {
+        for (const key of Object.keys(raw ?? {})) yield* valuesUnder(tree, node.item!, [...path, key]);
+        return;
+      }
       const value = raw ?? node.default ?? derivedDefault(tree, path);
       if (value === undefined) return;
       const source: Source = raw === undefined ? { kind: 'default' } : sourceOf(tree, path);

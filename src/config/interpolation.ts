@@ -107,5 +107,12 @@ export function coerceString(node: SchemaNode | undefined, text: string): unknow
   if (node.type === 'number' && /^-?\d{1,15}(?:\.\d+)?$/.test(text)) return Number(text);
   if (node.type === 'list')
     return text === '' ? [] : text.split(',').map((item) => coerceString(node.item, item.trim()));
-  return text;
+  return node.type === 'map' ? (parseMap(text) ?? text) : text;
+}
+
+/** Reads `a=1,b=2`, with or without the braces and quotes of TOML. */
+function parseMap(text: string): RawTable | undefined {
+  const items = text.replaceAll(/[{}"'\s]/g, '').split(',');
+  const entries = items.filter(Boolean).map((item) => item.split('='));
+  return entries.every(({ length }) => length === 2) ? Object.fromEntries(entries) : undefined;
 }

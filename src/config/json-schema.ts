@@ -32,6 +32,8 @@ function adaptForEditors({ form, restart: _, ...schema }: JsonSchema): JsonSchem
     ]);
     return { ...schema, properties: Object.fromEntries(properties) };
   }
+  if (typeof schema.additionalProperties === 'object')
+    return { ...schema, additionalProperties: adaptForEditors(schema.additionalProperties) };
   if (schema.items !== undefined) return { ...schema, items: adaptForEditors(schema.items as JsonSchema) };
   const { description, default: defaultValue, ...constraints } = schema;
   if (constraints.maximum !== undefined && constraints.maximum >= Number.MAX_SAFE_INTEGER)

@@ -4,6 +4,7 @@ import * as z from 'zod';
 import { isTopicFilter } from '../../protocols/mapping/topic-filter.ts';
 import { HEADERS_MAX } from '../../protocols/writes/topic-rules.ts';
 import { illegalTopicName } from './definitions/topic-names.ts';
+import { silentAfterSchema } from './silent-after.ts';
 import { formatDuration, parseDuration } from './units.ts';
 import { DAY_MS, duration, MIB, size } from './value-kinds.ts';
 
@@ -58,6 +59,7 @@ export const mqttSchema = z
         description:
           'Time for which an offline device keeps its [stored state](../operations/devices.md#across-restarts), with `last_values`.',
       }),
+    silent_after: silentAfterSchema,
     denied_action: z.enum(['disconnect', 'drop']).prefault('drop').meta({
       description:
         'Handling of a forbidden MQTT 3 publish, and of a forbidden will in any version. "disconnect": closes the connection or refuses the CONNECT. "drop": accepts it, discards the message and audits the denial, as Mosquitto does.',
@@ -198,6 +200,10 @@ export const mqttSchema = z
     sys_interval: duration(0, DAY_MS).prefault('10s').meta({
       description: 'Update interval of the $SYS/broker/ topics. "0s" disables them.',
     }),
+  })
+  .refine((mqtt) => mqtt.last_values || mqtt.silent_after === undefined, {
+    path: ['silent_after'],
+    message: 'needs mqtt.last_values = true',
   })
   .overwrite((mqtt) => ({ ...mqtt, retained_size_max: retainedSizeMax(mqtt) }))
   .prefault({});

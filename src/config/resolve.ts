@@ -19,6 +19,7 @@ import { resolveQuota } from './quotas.ts';
 import type { ValidatedConfig, ValidatedListener, ValidatedTopic } from './schema.ts';
 import { resolveSchemaBindings } from './schema-bindings.ts';
 import type { Path } from './schema-tree.ts';
+import { resolveSilentAfter } from './silent-after.ts';
 import { resolveSink } from './sinks.ts';
 import { resolveStorage } from './storage-schema.ts';
 import { resolveAuthentication } from './users.ts';
@@ -42,6 +43,7 @@ export function resolveBroker(
   const memory = availableMemory(server.memory_limit);
   const listeners = config.listener.map((listener) => resolveListener(listener, workingDirectory, memory));
   const peer = listeners.find(({ protocol }) => protocol === 'peer');
+  const silenceLimits = resolveSilentAfter(mqtt.silent_after);
   const deviceTemplates = resolveDeviceTopics(config.device_topics);
   const backup = resolveBackup(config.backup, workingDirectory);
   return {
@@ -67,6 +69,7 @@ export function resolveBroker(
       autoCreate: topics.auto_create,
       ...(mqtt.receipts_topic && { receiptsTopic: mqtt.receipts_topic }),
       ...(mqtt.receipts_for && { receiptFilters: mqtt.receipts_for }),
+      ...(silenceLimits && { silenceLimits }),
       ...(deviceTemplates && { deviceTemplates }),
       ...(mqtt.client_events_topic && { clientEventsTopic: mqtt.client_events_topic }),
       autoCreateLimit: topics.auto_create_limit,

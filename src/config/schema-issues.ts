@@ -94,7 +94,7 @@ function expectedType(node: SchemaNode | undefined): string {
   if (node?.kind === 'tables') return 'an array of tables';
   if (node === undefined) return 'a different type';
   if (node.form === 'integer') return 'an integer';
-  const article = /^(?:duration|size|string|number|list)/.test(node.form) ? 'a ' : '';
+  const article = /^(?:duration|size|string|number|list|table)/.test(node.form) ? 'a ' : '';
   return node.form === 'host:port' ? '"host:port"' : `${article}${node.form}`;
 }
 

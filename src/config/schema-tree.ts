@@ -19,8 +19,8 @@ export interface TableArrayNode {
 
 export interface ValueNode {
   readonly kind: 'value';
-  readonly type: 'number' | 'boolean' | 'string' | 'number-or-string' | 'list';
-  /** The items of a `list`, which are strings or numbers. */
+  readonly type: 'number' | 'boolean' | 'string' | 'number-or-string' | 'list' | 'map';
+  /** The items of a `list`, which are strings or numbers, or the values of a `map`, whose keys the user chooses. */
   readonly item?: ValueNode;
   /** The type as shown to users, such as `duration`, `size` or `kafka | mqtt | http`. */
   readonly form: string;
@@ -66,6 +66,10 @@ function buildTree(schema: z.ZodType): SchemaNode {
       }
       return { ...common, type: 'list', item: element, form: form ?? 'list of strings', choices: [] };
     }
+    case 'record': {
+      const item = schemaTree((definition as z.core.$ZodRecordDef).valueType as z.ZodType) as ValueNode;
+      return { ...common, type: 'map', item, form: form ?? 'table', choices: [] };
+    }
     case 'enum': {
       const choices = Object.values((definition as z.core.$ZodEnumDef).entries).map(String);
       return { ...common, type: 'string', form: choices.join(' | '), choices };
@@ -79,7 +83,7 @@ function buildTree(schema: z.ZodType): SchemaNode {
   }
 }
 
-function valueType(type: string): Exclude<ValueNode['type'], 'list'> {
+function valueType(type: string): Exclude<ValueNode['type'], 'list' | 'map'> {
   if (type === 'number' || type === 'boolean' || type === 'string') return type;
   if (type === 'union') return 'number-or-string';
   throw new TypeError(`unsupported configuration type ${type}`);
@@ -123,6 +127,7 @@ export function nodeAt(root: SchemaNode, path: Path): SchemaNode | undefined {
   for (const step of path) {
     if (node?.kind === 'tables') node = typeof step === 'number' ? node.element : undefined;
     else if (node?.kind === 'table') node = node.keys.get(String(step));
+    else if (node?.type === 'map') node = node.item;
     else return undefined;
   }
   return node;

@@ -493,6 +493,9 @@ function createSettingsView(
     get receiptFilters() {
       return live.defaults.receiptFilters;
     },
+    get silenceLimits() {
+      return live.defaults.silenceLimits;
+    },
     get deviceTemplates() {
       return live.defaults.deviceTemplates;
     },

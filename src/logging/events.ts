@@ -144,6 +144,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-session-record-unknown': 'A session record has an unknown format and was ignored.',
     'mqtt-session-checkpoint-lost':
       "A session's shared checkpoint is damaged. The session loses nothing, but may receive old messages.",
+    'mqtt-silence-check-failed': 'The check for silent devices failed, and is repeated.',
     'mqtt-session-unreadable': 'A session record is corrupt and was skipped.',
     'mqtt-shared-not-read': 'The pending messages of a shared subscription could not be read.',
     'mqtt-shared-not-stored': 'The position of a shared subscription could not be stored.',

@@ -88,6 +88,8 @@ export const METRICS = {
   mqtt_memory_bytes: gauge('Estimated memory that counts towards each MQTT memory limit', 'use'),
   mqtt_device_history_evictions_total: counter('Offline devices removed from the full device history'),
   mqtt_device_changes_pending: gauge('Added or removed devices whose sessions have yet to be updated'),
+  mqtt_silent_devices: gauge('Devices of this node without a reading within `mqtt.silent_after`'),
+  mqtt_silence_check_suspended: gauge('1 while silent devices cannot be detected'),
   mqtt_client_events_total: counter('Client events that were written, dropped or retried', 'result'),
   mqtt_client_events_pending: gauge('Client events that wait to be written'),
   command_sends_total: counter(

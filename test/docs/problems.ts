@@ -86,6 +86,8 @@ const CONDITIONS: Record<string, string> = {
   'retention-size-exceeded': 'The logs stay above `retention_size`, because the node cannot delete from them',
   'group-idle':
     'A group has lag, no members and no commit in the last 15 s. Delete a group that is no longer used',
+  'devices-silent': 'Devices are [silent](../operations/devices.md#silent-devices)',
+  'silence-check-suspended': 'No device becomes silent now. The message has the cause',
   'last-values-full':
     'The index of [last values](../guides/history.md#the-index) has no room for some topics',
   'last-values-indexing':

@@ -66,6 +66,19 @@ tests:
           - { labels: '{alertname="PolylogBackupOverdue",instance="overdue"}', value: 1 }
   - interval: 1m
     input_series:
+      - { series: 'polylog_mqtt_silent_devices{job="edge",instance="one"}', values: "0 3+0x19" }
+      - { series: 'polylog_mqtt_silent_devices{job="edge",instance="two"}', values: "0 1+0x19" }
+      - { series: 'polylog_mqtt_silent_devices{job="recovered",instance="one"}', values: "5 0+0x19" }
+      - { series: 'polylog_mqtt_silence_check_suspended{job="edge",instance="one"}', values: "1 1 0+0x18" }
+      - { series: 'polylog_mqtt_silence_check_suspended{job="edge",instance="two"}', values: "1+0x20" }
+    promql_expr_test:
+      - expr: count by (alertname, job, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PolylogDevicesSilent",job="edge"}', value: 1 }
+          - { labels: '{alertname="PolylogSilenceCheckSuspended",job="edge",instance="two"}', value: 1 }
+  - interval: 1m
+    input_series:
       - { series: 'polylog_access_denied_mqtt_total{job="edge",instance="denying"}', values: "0+0x25 1+0x4" }
       - { series: 'polylog_access_denied_mqtt_total{job="edge",instance="corrected"}', values: "0 9+0x29" }
     promql_expr_test:

@@ -1,5 +1,11 @@
 // Builds a device's view from its history, its stored session and its open connection.
-import type { DeviceConnection, DeviceDetail, DeviceView, QueueSize } from '../../port/index.ts';
+import type {
+  DeviceConnection,
+  DeviceDetail,
+  DeviceView,
+  DeviceWarning,
+  QueueSize,
+} from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import { userOf } from '../fleet/devices/departure.ts';
 import type { DeviceRecord } from '../fleet/devices/device-record.ts';
@@ -16,6 +22,7 @@ export interface KnownDevice {
   readonly addedAtMs: number | undefined;
   readonly removedAtMs: number | undefined;
   readonly neverConnected: boolean;
+  readonly silentSinceMs: number | undefined;
 }
 
 const EMPTY_QUEUE: QueueSize = { queued: 0, queuedIsEstimate: false };
@@ -41,6 +48,12 @@ export function lastConnectionOf(device: KnownDevice): DeviceConnection {
     disconnectReason: entry && (disconnectedAtMs < 0 ? 'hub-restarted' : 'unknown'),
     disconnectDetail: undefined,
   };
+}
+
+/** All but `denied`. */
+export function warningsOf({ record, silentSinceMs }: KnownDevice, nowMs: number): readonly DeviceWarning[] {
+  const warnings = record?.warnings(nowMs) ?? [];
+  return silentSinceMs === undefined ? warnings : [...warnings, 'silent'];
 }
 
 export async function readDeviceView(
@@ -118,7 +131,8 @@ function toDeviceView(
     queuedIsEstimate,
     reconnects: record?.reconnects(nowMs) ?? 0,
     lastRefusal: record?.refusals[0],
-    warnings: record?.warnings(nowMs) ?? [],
+    silentSinceMs: device.silentSinceMs,
+    warnings: warningsOf(device, nowMs),
     counters: {
       connects: record?.connectCount ?? 0,
       refusals: record?.refusalCount ?? 0,

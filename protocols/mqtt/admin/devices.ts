@@ -17,7 +17,13 @@ import { commandLifetimes } from './command-lifetimes.ts';
 import { cancelForDevice } from './device-cancel.ts';
 import { listDeliveries, nodeDeliveries } from './device-deliveries.ts';
 import { countLeftovers, deleteLeftovers, retainedTopics } from './device-leftovers.ts';
-import { type KnownDevice, lastConnectionOf, readDeviceDetail, readDeviceView } from './device-views.ts';
+import {
+  type KnownDevice,
+  lastConnectionOf,
+  readDeviceDetail,
+  readDeviceView,
+  warningsOf,
+} from './device-views.ts';
 import { eraseRetained } from './erase-retained.ts';
 import { liveDevices } from './live-devices.ts';
 import { MissedCommands } from './missed-commands.ts';
@@ -41,7 +47,7 @@ export function createDeviceAdmin(
   sizes: QueueSizes,
   added: DeviceChanges,
 ): MqttDeviceAdmin {
-  const { hub, options, sessions, devices, directory } = context;
+  const { hub, options, sessions, devices, directory, silence } = context;
   const { records } = devices.history;
   const ranking = new QueueRanking(context, sizes);
   const missed = new MissedCommands(context);
@@ -65,6 +71,7 @@ export function createDeviceAdmin(
       addedAtMs,
       removedAtMs,
       neverConnected: awaitsSession || isUnused(entry),
+      silentSinceMs: silence.silenceOf(clientId)?.sinceMs,
     };
   }
 
@@ -90,6 +97,7 @@ export function createDeviceAdmin(
       'duplicate-id': 0,
       refused: 0,
       denied: 0,
+      silent: 0,
     };
     const selected: KnownDevice[] = [];
     let transient = 0;
@@ -97,7 +105,7 @@ export function createDeviceAdmin(
       if (index % DEVICES_PER_CHECK === 0) await yieldIfDue('queries');
       const device = find(clientId);
       if (device === undefined) continue;
-      const warnings = withDenial(device.record?.warnings(nowMs) ?? [], clientId, query);
+      const warnings = withDenial(warningsOf(device, nowMs), clientId, query);
       for (const warning of warnings) totals[warning]++;
       // A removed device may keep trying to connect. It is then listed only among the refused ones.
       const isRemoved = device.removedAtMs !== undefined && !device.record?.isConnected;
@@ -207,7 +215,9 @@ export function createDeviceAdmin(
     missedCommands: async () => ({ names: await missed.names(), keepsCommands: options.keepCommands }),
     expiredByDefault: () => context.expiredByDefault.recent(),
     lifetimes: commandLifetimes(context),
-    eventProblem: () => devices.eventProblem,
+    silent: () => silence.silent(),
+    silenceSuspension: () => silence.suspension,
+    eventProblem: () => devices.eventProblem ?? silence.problem,
     receiptProblem: () => context.outcomes.receiptProblem,
     deliveries: (clientId, caller) => listDeliveries(context, clientId, caller),
   };

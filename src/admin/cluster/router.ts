@@ -11,6 +11,7 @@ import {
 import { AdminError, type ErrorBody, errorBody } from '../http/errors.ts';
 import { askOtherNodes, REFRESH_METHOD, refreshMetadata, refreshView } from '../http/nodes.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { SILENT_DEVICES_METHOD } from '../monitoring/checks/silence.ts';
 import { DENIED_CLIENTS_METHOD, deniedClients } from '../security/denials.ts';
 import { LEADER_REPORTS_METHOD, localReports } from '../topics/leader-reports.ts';
 import { isScoped, type OnAllNodes, PLACEMENTS } from './placement.ts';
@@ -60,6 +61,7 @@ export class ClusterRouter {
       ),
       peers.handle(LEADER_REPORTS_METHOD, (topicIds: string[]) => localReports(target.hub, topicIds)),
       peers.handle(DENIED_CLIENTS_METHOD, () => deniedClients(target.hub)),
+      peers.handle(SILENT_DEVICES_METHOD, () => target.messaging?.devices.silent()),
       peers.handle(REFRESH_METHOD, () => refreshMetadata(target.hub).then(() => true)),
       peers.handle(DELAYED_OF_DEVICES_METHOD, (request: DelayedRequest) =>
         serveDelayedOfDevices(target, request),

@@ -144,7 +144,8 @@ export function overviewRoutes(
       const { multiNode, nodeId } = hub.cluster;
       const own = await nodeProblems({ target, principal, lastMinute: history.last(1), configuration });
       const located = multiNode === undefined ? own : own.map((problem) => ({ ...problem, nodeId }));
-      return { items: errorsFirst([...clusterProblems(target), ...located]), next: null };
+      const shared = await Array.fromAsync(clusterProblems(target));
+      return { items: errorsFirst([...shared, ...located]), next: null };
     },
   });
 

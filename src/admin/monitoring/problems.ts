@@ -39,6 +39,7 @@ import {
   schemaRegistry,
   unmatchedKeys,
 } from './checks/records.ts';
+import { silentDevices, suspendedSilenceCheck } from './checks/silence.ts';
 import {
   compactions,
   diskSpace,
@@ -103,6 +104,7 @@ const NODE_CHECKS: readonly Check[] = [
   expiredCommands,
   clientEvents,
   lastValues,
+  suspendedSilenceCheck,
   stalledTransactions,
 ];
 
@@ -120,9 +122,10 @@ export async function nodeProblems(context: CheckContext): Promise<Problem[]> {
 }
 
 /** Every node finds the same problems here. */
-export function* clusterProblems(target: AdminTarget): Generator<Problem> {
+export async function* clusterProblems(target: AdminTarget): AsyncGenerator<Problem> {
   yield* givenUpBacklogs(target);
   yield* nodesAndPartitions(target);
+  yield* silentDevices(target);
 }
 
 export function errorsFirst(problems: readonly Problem[]): Problem[] {

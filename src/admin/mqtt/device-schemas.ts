@@ -7,7 +7,7 @@ function orNull<Schema extends z.ZodType>(schema: Schema, description?: string) 
   return schema.nullable().meta(description === undefined ? {} : { description });
 }
 
-export const WARNINGS = ['flapping', 'duplicate-id', 'refused', 'denied'] as const;
+export const WARNINGS = ['flapping', 'duplicate-id', 'refused', 'denied', 'silent'] as const;
 
 const originFields = {
   user: orNull(z.string(), 'Null for an anonymous client.'),
@@ -46,6 +46,10 @@ const itemSchema = z
       .meta({ description: 'Whether an added device has yet to connect. Absent for other clients.' }),
     ...connectionFields,
     lastSeenMs: orNull(milliseconds, 'When the device last sent a packet.'),
+    silentSinceMs: milliseconds.optional().meta({
+      description:
+        'With the warning `silent`: the time of the last reading or, without one, the start of the count.',
+    }),
     ...queueFields,
     reconnects: count.meta({ description: 'In the last 50 to 60 minutes.' }),
     lastRefusal: orNull(
@@ -54,7 +58,7 @@ const itemSchema = z
     ),
     warnings: z.array(z.enum(WARNINGS)).meta({
       description:
-        '`flapping`: 3 connections were lost in 5 minutes. `duplicate-id`: 2 were taken over in 5 minutes. `refused`: it is offline, and its last CONNECT was refused. `denied`: in the last hour it made a request that the access rules still deny.',
+        '`flapping`: 3 connections were lost in 5 minutes. `duplicate-id`: 2 were taken over in 5 minutes. `refused`: it is offline, and its last CONNECT was refused. `denied`: in the last hour it made a request that the access rules still deny. `silent`: it has had no reading within its limit of `mqtt.silent_after`.',
     }),
     counters: z
       .strictObject({ connects: count, refusals: count, published: count, delivered: count, dropped: count })
@@ -79,6 +83,7 @@ export const devicePageSchema = z
         'duplicate-id': count,
         refused: count,
         denied: count,
+        silent: count.optional(),
       })
       .meta({ description: 'All devices by state and warning, whatever the filters.' }),
     transient: count.meta({

@@ -189,6 +189,7 @@ function toDeviceItem(view: DeviceView, { hub }: AdminTarget): DeviceItem {
     ...(customer !== undefined && { customer }),
     ...toConnectionItem(view),
     lastSeenMs: view.lastSeenMs ?? null,
+    ...(view.silentSinceMs !== undefined && { silentSinceMs: view.silentSinceMs }),
     queued,
     queuedIsEstimate,
     reconnects,

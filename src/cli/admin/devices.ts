@@ -67,6 +67,7 @@ export function addDeviceCommands(cli: CommandLine): Command {
     'duplicate-id',
     'refused',
     'denied',
+    'silent',
   ];
   addAdminCommand(
     devices,
@@ -253,6 +254,7 @@ function formatDevice(device: DeviceDetail, columns: number | undefined): string
     rows.length === 0 ? [] : table(headings, rows, columns);
   return [
     section(HEADINGS, [deviceCells(device)]),
+    device.silentSinceMs === undefined ? [] : `No reading since ${formatTimestamp(device.silentSinceMs)}\n`,
     device.customer === undefined ? [] : `Customer: ${device.customer}\n`,
     device.addedAtMs === undefined || device.persistent
       ? []

@@ -177,6 +177,10 @@ function Details({ device }: { device: Detail }) {
         ['Customer', device.customer],
         ['Added', device.addedAtMs === undefined ? undefined : formatTime(device.addedAtMs)],
         ['Last seen', formatTime(device.lastSeenMs)],
+        [
+          'No reading since',
+          device.silentSinceMs === undefined ? undefined : formatTime(device.silentSinceMs),
+        ],
         ['User', device.user ?? '–'],
         ['Address', formatAddress(device)],
         ['Listener', device.listener ?? undefined],

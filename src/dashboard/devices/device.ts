@@ -24,6 +24,10 @@ export const WARNINGS: Readonly<Record<Warning, { label: string; advice: string 
     advice:
       'Access rules have denied requests of this device, and it may not have noticed. They are under Denied requests.',
   },
+  silent: {
+    label: 'Silent',
+    advice: 'This device has had no reading within its limit of mqtt.silent_after.',
+  },
 };
 
 /** As `3 waiting messages`. */

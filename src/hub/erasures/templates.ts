@@ -18,12 +18,13 @@ export interface OwnTemplates {
 
 export function ownTemplates({ settings, rules }: Pick<Hub, 'settings' | 'rules'>): OwnTemplates {
   const { templates } = deviceTopicsOf(settings);
-  const hubTopics = [settings.receiptsTopic ?? [], settings.clientEventsTopic ?? []].flat();
+  const { receiptsTopic, clientEventsTopic } = settings;
   const named = [
     ...templates.readings,
     ...templates.status,
     ...templates.commands,
-    ...hubTopics.map((topic) => `${topic}/${NAME_LEVEL}`),
+    ...(receiptsTopic === undefined ? [] : [`${receiptsTopic}/${NAME_LEVEL}`]),
+    ...(clientEventsTopic === undefined ? [] : [`${clientEventsTopic}/${NAME_LEVEL}/#`]),
   ];
   const ofRules = new Map(
     rules

@@ -29,11 +29,12 @@ export const tokenOf = (claims: object, expiry = '1h'): Promise<string> =>
     .setProtectedHeader({ alg: 'ES256' })
     .sign(keys.privateKey);
 
-const fleetToml = (jwksFile: string) => `${listener('mqtt')}
+const fleetToml = (jwksFile: string, mqtt = '') => `${listener('mqtt')}
 [mqtt]
 receipts_topic = "receipts"
 last_values = true
 delayed_publish = true
+${mqtt}
 [security]
 mark_devices = true
 jwt = { issuer = "idp", audience = "hub", jwks_file = ${JSON.stringify(jwksFile)}, customer_claim = "org" }
@@ -49,6 +50,8 @@ ${rule('*', 'write', 'commands/{device}/#')}`;
 
 interface FleetOptions {
   readonly toml?: string;
+  /** Further keys of `[mqtt]`. */
+  readonly mqtt?: string;
   /** On one node, a directory whose `data` is the data directory. */
   readonly directory?: string;
 }
@@ -76,7 +79,11 @@ export async function openFleet(mode: (typeof MODES)[number], options: FleetOpti
   const { toml = '', directory = temporary.path } = options;
   const jwksFile = join(directory, 'jwks.json');
   writeFileSync(jwksFile, JSON.stringify({ keys: [await exportJWK(keys.publicKey)] }));
-  const { nodes, cluster, stop: stopNodes } = await startNodes(mode, fleetToml(jwksFile) + toml, directory);
+  const {
+    nodes,
+    cluster,
+    stop: stopNodes,
+  } = await startNodes(mode, fleetToml(jwksFile, options.mqtt) + toml, directory);
   let stopped: Promise<void> | undefined;
   const stop = () => (stopped ??= stopNodes());
   onTestFinished(() => stop().then(temporary.remove));

@@ -28,8 +28,8 @@ type Dropped = readonly [clientId: string, count: number];
 
 export class Devices {
   readonly history: DeviceHistory;
+  readonly eventTopic: EventTopic;
   readonly #hub: Hub;
-  readonly #topic: EventTopic;
   /** By state partition; a single node has one. */
   readonly #events = new Map<number, ClientEvents>();
   readonly #stores = new Map<number, DeviceStore>();
@@ -48,8 +48,8 @@ export class Devices {
     this.history.onRemoved = (clientId, partition) => this.#stores.get(partition)?.noteChanged(clientId);
     this.history.onRefused = (clientId, partition, isRepeat) =>
       this.#stores.get(partition)?.noteRefused(clientId, isRepeat);
-    this.#topic = new EventTopic(hub, 'clientEventsTopic');
-    this.#topicName = this.#topic.name;
+    this.eventTopic = new EventTopic(hub, 'clientEventsTopic');
+    this.#topicName = this.eventTopic.name;
     this.#stopListening = hub.cluster.multiNode?.peers.handle(DROPPED_METHOD, (dropped: Dropped) => {
       this.noteDropped(...dropped);
       return true;
@@ -74,7 +74,7 @@ export class Devices {
     connected: Iterable<readonly [string, Arrival]>,
     reason: DisconnectReason,
   ): ClientEvents {
-    const events = new ClientEvents(this.#hub, this.#topic, records);
+    const events = new ClientEvents(this.#hub, this.eventTopic, records);
     this.#events.set(partition, events);
     const connections = new Map<string, ClientEvent>();
     for (const [clientId, arrival] of connected) connections.set(clientId, toConnection(arrival));
@@ -213,8 +213,8 @@ export class Devices {
     if (startsStoring)
       for (const [clientId, { partition }] of history.records)
         this.#stores.get(partition)?.noteChanged(clientId);
-    if (this.#topic.name === this.#topicName) return;
-    this.#topicName = this.#topic.name;
+    if (this.eventTopic.name === this.#topicName) return;
+    this.#topicName = this.eventTopic.name;
     for (const [clientId, record] of this.history.records) if (record.isConnected) this.#announce(clientId);
   }
 
@@ -231,7 +231,7 @@ export class Devices {
   collect(sink: MetricSink): void {
     sink.add('mqtt_memory_bytes', this.history.offlineBytes, { use: 'device_history' });
     sink.add('mqtt_device_history_evictions_total', this.history.evictions);
-    const { pending, written, dropped, failures } = this.#topic.counts;
+    const { pending, written, dropped, failures } = this.eventTopic.counts;
     sink.add('mqtt_client_events_pending', pending);
     sink.add('mqtt_client_events_total', written, { result: 'written' });
     sink.add('mqtt_client_events_total', dropped, { result: 'dropped' });

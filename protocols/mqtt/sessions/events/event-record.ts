@@ -20,6 +20,8 @@ export function isSameConnection(left: ClientEvent, right: ClientEvent): boolean
 
 export interface EventRecord {
   readonly clientId: string;
+  /** Follows the client ID in the MQTT topic, and starts with a slash. */
+  readonly subtopic?: string;
   readonly key: string;
   readonly json: string;
   /** See `RecordWriter.needsFlush`. */
@@ -30,14 +32,15 @@ export interface EventRecord {
 export function appendEvent(
   hub: Hub,
   { topic }: WriteRules,
-  { clientId, key, json, needsFlush }: EventRecord,
+  { clientId, subtopic = '', key, json, needsFlush }: EventRecord,
 ): Promise<Published | AppendRejected> {
   const record = new PublishRecordWriter();
   record.key = Buffer.from(key);
   record.timestampMs = hub.clock.now();
   record.payload = Buffer.from(json);
   record.payloadEnd = record.payload.length;
-  const mqttTopic = Buffer.from(`${topic.name}/${clientId.replaceAll(/[%/+#]/g, encodeURIComponent)}`);
+  const level = clientId.replaceAll(/[%/+#]/g, encodeURIComponent);
+  const mqttTopic = Buffer.from(`${topic.name}/${level}${subtopic}`);
   record.attributes = encodeAttributes({
     topic: mqttTopic,
     clientId: NO_CLIENT_ID,

@@ -43,6 +43,7 @@ import {
   SESSIONS_TOPIC,
 } from '../state-records/session-records.ts';
 import type { GroupChanges, GroupRecords, GroupValues } from '../state-records/share-record.ts';
+import { SilenceRecords } from '../state-records/silence-record.ts';
 import { decodeStampCeiling } from '../state-records/stamp-record.ts';
 import type { EndedSubscription, StoredSubscription } from '../state-records/subscription-record.ts';
 import {
@@ -144,6 +145,7 @@ export class SessionStore {
   readonly applied = new Map<string, AppliedChange>();
   /** By device name; see fleet/commands/deferred-queues.ts. */
   readonly deferredStarts = new Map<string, readonly LogPosition[]>();
+  readonly silences: SilenceRecords;
   readonly #arrivals: Hub['arrivals'];
   readonly #log: Logger;
   readonly #cache: RecordCache;
@@ -228,6 +230,7 @@ export class SessionStore {
     this.#cache = new RecordCache(cacheBytes);
     this.#bases = new CursorBases(cacheBytes);
     this.#log = log;
+    this.silences = new SilenceRecords(() => this.#openTable, clock.now());
     this.index = new SessionIndex(clock, (owner) => isDeleted(users, owner), this.#cache);
   }
 
@@ -573,6 +576,9 @@ export class SessionStore {
       case RECORD_KIND.DEVICE:
         this.#loadedDevices?.delete(id);
         if (value !== null) this.#loadedDevices?.set(id, value.toString('latin1'));
+        return;
+      case RECORD_KIND.SILENCE:
+        this.silences.apply(partition, id, value);
         return;
       case RECORD_KIND.ADDED:
         this.#applyAdded(id, value === null ? undefined : decodeApplied(value));

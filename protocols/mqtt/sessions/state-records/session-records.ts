@@ -48,6 +48,7 @@ export const RECORD_KIND = {
   SHARED_CURSORS: 0x68,
   BACKLOG_INDEX: 0x78,
   STAMP_CEILING: 0x79,
+  SILENCE: 0x7a,
 } as const;
 export type RecordKind = (typeof RECORD_KIND)[keyof typeof RECORD_KIND];
 
