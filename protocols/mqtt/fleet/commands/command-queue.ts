@@ -185,7 +185,7 @@ export class CommandQueue implements CommandContext {
 
   notes(): QueueNotes | undefined {
     const hasPassed = this.#hasHeld || this.session.inFlight.size > 0;
-    const senderNotes = this.sender.toStored(hasPassed, this.#phase === 'finished');
+    const senderNotes = this.sender.notesOrRelease(hasPassed, this.#phase === 'finished');
     if (senderNotes === undefined && this.#declined.length === 0) return undefined;
     const declinedFilters = this.#declined.filter((filter) => this.#filters.has(filter));
     const notes = { ...senderNotes, ...(declinedFilters.length > 0 && { declinedFilters }) };

@@ -106,8 +106,11 @@ export class CommandSender {
     this.retained?.forgetOutdated();
   }
 
-  /** @param hasPassed whether commands behind the cursors have yet to be sent or acknowledged */
-  toStored(hasPassed: boolean, hasSubscribed: boolean): QueueNotes | undefined {
+  /**
+   * Returns the notes to store while commands are outstanding. Otherwise it releases the state that the notes describe.
+   * @param hasPassed whether commands behind the cursors have yet to be sent or acknowledged
+   */
+  notesOrRelease(hasPassed: boolean, hasSubscribed: boolean): QueueNotes | undefined {
     const { lookAhead } = this;
     if ((lookAhead ?? this.retained ?? this.#oversized ?? this.#claims[0]) === undefined) return undefined;
     const queue = this.#context;
