@@ -24,6 +24,7 @@ export type ProgramName =
   | 'promtool'
   | 'systemd-analyze'
   | 'systemd-notify'
+  | 'vmalert'
   | 'kafka-tools'
   | 'kafka-broker'
   | 'kafka-broker-2.8'

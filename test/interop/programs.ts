@@ -50,6 +50,7 @@ const INSTALLED_BY: Readonly<Record<Exclude<ProgramName, PreparedName>, string>>
   promtool: 'apt-get install prometheus',
   'systemd-analyze': 'apt-get install systemd',
   'systemd-notify': 'apt-get install systemd',
+  vmalert: 'apt-get install victoria-metrics',
 };
 
 const PREPARED_BY: Readonly<Record<PreparedName, () => Promise<string | undefined>>> = {

@@ -1,6 +1,14 @@
-// Queries readings with promtool, which uses the same Go client library as Grafana's backend.
-import { deepEqual, match, rejects } from 'node:assert/strict';
-import { run } from '../helpers/child.ts';
+// Queries readings with vmalert, and with promtool, which uses the same Go client library as Grafana's backend.
+import { deepEqual, match, ok, rejects } from 'node:assert/strict';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { Child, run } from '../helpers/child.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { freePort } from '../helpers/ports.ts';
+import { until } from '../helpers/wait.ts';
 import { freshTopic, type InteropCase } from './case.ts';
 
 export const promtoolQueries: InteropCase = {
@@ -11,6 +19,7 @@ export const promtoolQueries: InteropCase = {
     const name = freshTopic('readings');
     const topic = `${name}/7/temp`;
     const start = Math.floor(Date.now() / 60_000) * 60 - 600;
+    await post(`${url}/api/v1/topics`, { topic: name });
     for (const [seconds, celsius] of [
       [10, 20],
       [50, 23],
@@ -21,14 +30,7 @@ export const promtoolQueries: InteropCase = {
         value: JSON.stringify({ celsius }),
         timestampMs: (start + seconds) * 1000,
       };
-      const init = { method: 'POST', headers: { 'content-type': 'application/json' } };
-      if (seconds === 10)
-        await fetch(`${url}/api/v1/topics`, { ...init, body: JSON.stringify({ topic: name }) });
-      const response = await fetch(`${url}/api/v1/topics/${name}/records`, {
-        ...init,
-        body: JSON.stringify(record),
-      });
-      if (!response.ok) throw new Error(await response.text());
+      await post(`${url}/api/v1/topics/${name}/records`, record);
     }
     const promtool = async (command: string, flags: string[], ...args: string[]) =>
       JSON.parse(
@@ -71,3 +73,63 @@ export const promtoolQueries: InteropCase = {
     });
   },
 };
+
+const RULES = (name: string) => `
+groups:
+  - name: fridges
+    rules:
+      - alert: Warm
+        expr: mqtt_value{topic=~"${name}/.+", field="celsius"} > 8
+`;
+
+export const vmalertRules: InteropCase = {
+  name: 'vmalert fires an alert for the one reading above its limit',
+  needs: ['vmalert'],
+  async run({ adminPort }) {
+    const url = `http://127.0.0.1:${adminPort}`;
+    const name = freshTopic('fridges');
+    // vmalert evaluates its rules at a time in the past.
+    const timestampMs = Date.now() - 120_000;
+    await post(`${url}/api/v1/topics`, { topic: name });
+    for (const celsius of [4, 12]) {
+      const record = { key: `${name}/${celsius}`, value: JSON.stringify({ celsius }), timestampMs };
+      await post(`${url}/api/v1/topics/${name}/records`, record);
+    }
+    const directory = temporaryDirectory();
+    const rules = join(directory.path, 'rules.yml');
+    writeFileSync(rules, RULES(name));
+    const address = `127.0.0.1:${await freePort()}`;
+    // It requires a notifier, which this port stands in for.
+    const notifier = createServer((_request, response) => response.end()).listen(0, '127.0.0.1');
+    await once(notifier, 'listening');
+    const vmalert = new Child('vmalert', [
+      `-rule=${rules}`,
+      `-datasource.url=${url}/prometheus`,
+      `-notifier.url=http://127.0.0.1:${(notifier.address() as AddressInfo).port}`,
+      `-httpListenAddr=${address}`,
+      '-evaluationInterval=1s',
+    ]);
+    try {
+      const alerts = await until('an alert fires', async () => {
+        const { data } = await (await fetch(`http://${address}/api/v1/alerts`)).json();
+        ok(data.alerts?.length > 0, vmalert.output);
+        return data.alerts;
+      });
+      deepEqual(
+        alerts.map(({ state, value, labels }) => [state, value, labels.topic]),
+        [['firing', '12', `${name}/12`]],
+      );
+    } finally {
+      vmalert.kill('SIGKILL');
+      await vmalert.finished;
+      notifier.close();
+      directory.remove();
+    }
+  },
+};
+
+async function post(url: string, body: object): Promise<void> {
+  const headers = { 'content-type': 'application/json' };
+  const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(body) });
+  if (!response.ok) throw new Error(await response.text());
+}

@@ -45,7 +45,7 @@ import { postgresConnectionCases } from './postgres-connections.ts';
 import { postgresSinkCases } from './postgres-sink.ts';
 import { postgresWriterCases } from './postgres-writer.ts';
 import { missingPrograms } from './programs.ts';
-import { promtoolQueries } from './prometheus.ts';
+import { promtoolQueries, vmalertRules } from './prometheus.ts';
 import { prometheusComparison } from './prometheus-comparison.ts';
 import { pythonClients } from './python-clients.ts';
 import { readmeTryIt } from './readme.ts';
@@ -87,6 +87,7 @@ const cases: readonly InteropCase[] = [
   ...serializerCases,
   validatedJson,
   promtoolQueries,
+  vmalertRules,
   prometheusComparison,
   ...goClients,
   ...javaClients,

@@ -1,6 +1,6 @@
 // Serves Prometheus's query API under /prometheus, so that Grafana needs no plug-in. It has its own error bodies.
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { AdminError } from '../http/errors.ts';
+import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { JSON_CONTENT_TYPE, type SeriesContext, SeriesRequest } from '../series/request.ts';
 import { ExecutionError } from './errors.ts';
@@ -32,6 +32,10 @@ export function prometheusRoutes(server: HttpServer, context: SeriesContext): vo
       'application/x-www-form-urlencoded',
       { parseAs: 'string' },
       (_request, body, done) => done(null, body),
+    );
+    // vmalert posts an empty body as JSON, and puts its parameters in the URL.
+    scope.addContentTypeParser('*', { parseAs: 'string' }, (_request, body, done) =>
+      done(body === '' ? null : new AdminError('unsupported_media_type', 'the body is not a form')),
     );
     // A POST only reads, so there is nothing to audit.
     scope.route({

@@ -41,6 +41,17 @@ it("answers Grafana's health check", async () => {
   expect(await get('status/buildinfo')).toMatchObject({ status: 404, body: { status: 'error' } });
 });
 
+it('answers a POST with an empty body of any type, and refuses a body that is not a form', async () => {
+  const headers = { 'content-type': 'application/json' };
+  const ask = (body) =>
+    hub.call('/prometheus/api/v1/query?query=2&time=4', { method: 'POST', headers, body });
+  expect(await ask('')).toMatchObject({ status: 200, body: { data: { result: [4, '2'] } } });
+  expect(await ask('{"query":"3"}')).toMatchObject({
+    status: 415,
+    body: { error: 'the body must be application/x-www-form-urlencoded' },
+  });
+});
+
 it('has no rule groups', async () => {
   expect((await get('rules')).body).toEqual({ status: 'success', data: { groups: [] } });
 });
