@@ -28,7 +28,8 @@ const LAYERS = {
     'dashboard cluster monitoring openapi node prometheus series schemas delayed sinks customers devices commands mqtt queues transactions groups tail records decoding topics security auth http',
   'src/cluster/':
     'backup offline operations topics forwarding volume replication controller membership metadata peers etcd',
-  'src/cli/': 'demo import backup bench log messages provisioning admin init server credentials terminal',
+  'src/cli/':
+    'demo import backup bench log messages sending provisioning admin init server credentials terminal',
 };
 
 /** Root files that name the services of all layers, and that lower layers still import. */

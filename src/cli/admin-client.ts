@@ -296,10 +296,11 @@ interface ApiError {
   readonly code?: string;
   readonly field?: string;
   readonly message?: string;
+  readonly hint?: string;
 }
 
 interface ErrorResponse {
-  readonly error?: { readonly [member in keyof ApiError | 'hint']?: unknown };
+  readonly error?: { readonly [member in keyof ApiError]?: unknown };
 }
 
 function parseApiError(body: unknown): ApiError {
@@ -312,6 +313,6 @@ function parseApiError(body: unknown): ApiError {
   return {
     ...(typeof code === 'string' ? { code } : {}),
     ...(typeof field === 'string' ? { field } : {}),
-    message: typeof hint === 'string' ? `${message} (${hint})` : message,
+    ...(typeof hint === 'string' ? { hint, message: `${message} (${hint})` } : { message }),
   };
 }

@@ -7,17 +7,20 @@ export class CommandError extends Error {
   readonly code: string | undefined;
   /** The request parameter that the API rejected. */
   readonly field: string | undefined;
+  /** The API's hint, which is also part of the message. */
+  readonly hint: string | undefined;
 
   constructor(
     message: string,
     exitCode: number = EXIT.failed,
-    { code, field }: { readonly code?: string; readonly field?: string } = {},
+    { code, field, hint }: { readonly code?: string; readonly field?: string; readonly hint?: string } = {},
   ) {
     super(message);
     this.name = 'CommandError';
     this.exitCode = exitCode;
     this.code = code;
     this.field = field;
+    this.hint = hint;
   }
 }
 

@@ -43,6 +43,7 @@ import { addConsumeCommands } from './messages/consume.ts';
 import { addMqttClientCommands } from './messages/mqtt-client.ts';
 import { addProduceCommand } from './messages/produce.ts';
 import { addProvisioningCommand } from './provisioning/command.ts';
+import { addSendCommands } from './sending/command.ts';
 import type { CheckOptions } from './server/check.ts';
 import type { ConfigOptions } from './server/config-option.ts';
 import type { CommandLine } from './subcommands.ts';
@@ -177,7 +178,9 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addGroupCommands(cli);
   addConsumeCommands(cli);
   addProduceCommand(cli);
-  addProvisioningCommand(cli, addDeviceCommands(cli));
+  const devices = addDeviceCommands(cli);
+  addSendCommands(cli, devices);
+  addProvisioningCommand(cli, devices);
   addClientCommands(cli);
   addSessionCommands(cli);
   addBridgeCommands(cli);

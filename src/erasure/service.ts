@@ -15,6 +15,8 @@ export interface ErasureView {
   readonly state: 'starting' | 'erasing' | 'done';
   readonly cutoffMs: number | null;
   readonly doneAtMs: number | null;
+  /** The MQTT topics that it covers. */
+  readonly filters: string[];
 }
 
 type Options = Omit<CoordinatorOptions, 'nodes'> & { readonly store: LogStore };
@@ -76,7 +78,13 @@ export class ErasureService implements Service {
     const progress = records.progressOf(name);
     const doneAtMs = progress?.doneAtMs ?? null;
     const state = progress === undefined ? 'starting' : doneAtMs === null ? 'erasing' : 'done';
-    return { name, state, cutoffMs: request.cutoff?.timeMs ?? null, doneAtMs };
+    const filters = filtersOf({ name, templates: request.templates });
+    return { name, state, cutoffMs: request.cutoff?.timeMs ?? null, doneAtMs, filters };
+  }
+
+  /** The arrival stamp up to which the device's receipts are erased, also while a later erasure starts. */
+  receiptStampOf(name: string): number | undefined {
+    return this.#options.hub.erasures.records.progress.entries.get(name)?.receiptStamp;
   }
 
   names(among: 'all' | 'pending'): string[] {

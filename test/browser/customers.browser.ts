@@ -84,7 +84,18 @@ it('releases a device', async () => {
   await ui.confirm('Close');
 });
 
+it('names the delayed command that remains after a cancellation', async () => {
+  await site.api('mqtt/publish', { topic: '$delayed/3600/commands/truck-2/horn', payload: 'x', qos: 1 });
+  await ui.open('devices', { id: 'truck-2' });
+  await ui.click('Cancel messages');
+  await ui.click('Drop messages');
+  await ui.sees('Delayed, and not cancelled: 1.');
+  await ui.sees('commands/truck-2/horn at');
+  await ui.confirm('Close');
+});
+
 it('erases the messages of a device', async () => {
+  const { id } = await command('@all');
   await report('truck-2');
   await ui.open('devices', { id: 'truck-2' });
   await ui.ask('Erase messages');
@@ -94,6 +105,12 @@ it('erases the messages of a device', async () => {
   await ui.confirm('Erase');
   await ui.sees('were erased at');
   expect((await site.api('topics/readings/records')).end).toMatchObject({ records: 0 });
+  await ui.sees('Other topics were not erased.');
+  await ui.open('devices', { command: id });
+  await ui.sees(
+    'truck-2 Unknown, because the device was erased',
+    ui.card('1 device that may have the command'),
+  );
 });
 
 it('stores a command once, although it is cancelled while the hub is frozen and then repeated', async () => {

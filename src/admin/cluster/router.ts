@@ -12,6 +12,7 @@ import { AdminError, type ErrorBody, errorBody } from '../http/errors.ts';
 import { askOtherNodes, REFRESH_METHOD, refreshMetadata, refreshView } from '../http/nodes.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { SILENT_DEVICES_METHOD } from '../monitoring/checks/silence.ts';
+import { PENDING_FOR_METHOD, type PendingRequest, searchQueue } from '../mqtt/pending-delayed.ts';
 import { DENIED_CLIENTS_METHOD, deniedClients } from '../security/denials.ts';
 import { LEADER_REPORTS_METHOD, localReports } from '../topics/leader-reports.ts';
 import { isScoped, type OnAllNodes, PLACEMENTS } from './placement.ts';
@@ -66,6 +67,7 @@ export class ClusterRouter {
       peers.handle(DELAYED_OF_DEVICES_METHOD, (request: DelayedRequest) =>
         serveDelayedOfDevices(target, request),
       ),
+      peers.handle(PENDING_FOR_METHOD, (request: PendingRequest) => searchQueue(target, request)),
     ];
   }
 

@@ -20,13 +20,24 @@ import type { CommandWriter } from './command-writer.ts';
 import { countExpired } from './expired.ts';
 import { findCommand } from './find-command.ts';
 import { LogScanner, requireCurrent } from './log-scan.ts';
-import { countLateMembers, countRemoved } from './missed.ts';
+import { countErasedAndRemoved, countLateMembers, isErasedFor } from './missed.ts';
 import { ReceiptReader, receiptsPartition } from './receipt-reader.ts';
-import { isDevice, mayFollow, maySend, recipientsOf, removedSince, unknownTarget } from './recipients.ts';
+import {
+  type Address,
+  isDevice,
+  mayFollow,
+  maySend,
+  readsReceipts,
+  recipientsOf,
+  removedSince,
+  unknownTarget,
+} from './recipients.ts';
 import { partitionsOf } from './scan-newest.ts';
 import { type CommandStatus, MISSING_DEFAULT, type NewCommandBody } from './schemas.ts';
 import { arrivalMsOf, type StoredCommand } from './stored-command.ts';
 import { Tally } from './tally.ts';
+
+type Destination = Pick<NewCommandBody, 'to' | 'subtopic'>;
 
 interface Followed {
   readonly command: StoredCommand;
@@ -63,30 +74,30 @@ export class CommandRequest {
     for (const release of this.#releases) release();
   }
 
+  /** Checks a command's target as `send` does, and sends nothing. */
+  async count({ to, subtopic }: Destination): Promise<{ mqttTopic: string; devices: number }> {
+    const address = await this.#addressOf({ to, subtopic });
+    const recipients = await this.#requireRecipients({ to, subtopic }, address);
+    return { mqttTopic: address.mqttTopic, devices: recipients.length };
+  }
+
   async send(
     writer: CommandWriter,
     body: NewCommandBody,
     query: Confirmed,
   ): Promise<Followed & { isDuplicate: boolean }> {
-    const [target, principal, { owner }] = [this.#target, this.#principal, this.#scanner];
-    const { hub } = target;
-    const { to, subtopic, expirySeconds, id = newCommandId(hub.clock.now()) } = body;
+    const [{ hub }, principal] = [this.#target, this.#principal];
+    const { to, expirySeconds, id = newCommandId(hub.clock.now()) } = body;
     const payload = takePayload(body);
-    await refreshMetadata(hub);
-    const mqttTopic = requireCommandTopic(hub, to, subtopic);
-    const address = { mqttTopic, topic: storageOf(target, mqttTopic, principal).topic };
-    if (!maySend(hub, principal, address))
-      throw auditDenial(hub.access, principal, 'write', 'mqtt', mqttTopic);
+    const address = await this.#addressOf(body);
+    const { mqttTopic } = address;
     if (hub.settings.receiptsTopic === undefined || !getsReceipts(hub.settings, mqttTopic))
       throw new AdminError('conflict', `messages to ${mqttTopic} get no receipts`, {
         hint: 'set mqtt.receipts_topic, and include the topic in any mqtt.receipts_for',
       });
-    this.#admitGroup(to);
     const bytes = mqttTopic.length + id.length + payload.length;
     chargeWrite(hub.quotas, principal, bytes, 1);
-    const recipients = await recipientsOf(hub, owner, to, address);
-    if (isGroup(to) ? recipients.length === 0 : !(await isDevice(target, to)))
-      throw await unknownTarget(target, principal, owner, to, subtopic);
+    const recipients = await this.#requireRecipients(body, address);
     await requireConfirmed(query, () => recipients.length);
     const partition = receiptsPartition(hub, id);
     const receiptsStart = partition?.hasKnownEnd ? { partition, offset: partition.highWatermark } : undefined;
@@ -139,9 +150,7 @@ export class CommandRequest {
     if (command === undefined)
       throw new AdminError('not_found', `no command that ${principal.name} may see has the ID "${id}"`, {
         field: 'id',
-        hint: partitions.some(({ logStartOffset }) => logStartOffset > 0)
-          ? 'retention may have deleted it'
-          : undefined,
+        hint: this.#lossHint(partitions, to ?? deviceTopicsOf(hub.settings).targetOf(mqttTopic ?? '')),
       });
     const found = { command, to: deviceTopicsOf(hub.settings).targetOf(command.mqttTopic)! };
     this.#admitGroup(found.to);
@@ -159,12 +168,14 @@ export class CommandRequest {
     const tally = new Tally(command, members.concat(removed));
     const reader = new ReceiptReader(hub, scanner, command, tally, receiptsStart);
     const inquiry = { target: this.#target, command, to, tally, reader, signal: this.#cancellation.signal };
-    // The caller must not wait for a removed device.
-    for (const readMs of waitMs > 0 && (removed.length > 0 || hub.users.devices.removed.has(to))
+    // The caller must not wait for a removed or erased device.
+    const isGone = (name: string): boolean =>
+      hub.users.devices.removed.has(name) || isErasedFor(this.#target, name, command);
+    for (const readMs of waitMs > 0 && (removed.length > 0 || members.some(isGone))
       ? [0, waitMs]
       : [waitMs]) {
       await reader.read(readMs, inquiry.signal);
-      await countRemoved(inquiry, removed);
+      await countErasedAndRemoved(inquiry, removed);
     }
     // No member is late for a command that this request has only just stored.
     if (recipients === undefined || waitMs > 0) await countLateMembers(inquiry);
@@ -189,6 +200,35 @@ export class CommandRequest {
       missing: tally.missing(missingMax),
       partial: reader.isPartial,
     };
+  }
+
+  async #addressOf({ to, subtopic }: Destination): Promise<Address> {
+    const [{ hub }, principal] = [this.#target, this.#principal];
+    await refreshMetadata(hub);
+    const mqttTopic = requireCommandTopic(hub, to, subtopic);
+    const address = { mqttTopic, topic: storageOf(this.#target, mqttTopic, principal).topic };
+    if (!maySend(hub, principal, address))
+      throw auditDenial(hub.access, principal, 'write', 'mqtt', mqttTopic);
+    this.#admitGroup(to);
+    return address;
+  }
+
+  async #requireRecipients({ to, subtopic }: Destination, address: Address): Promise<string[]> {
+    const [target, { owner }] = [this.#target, this.#scanner];
+    const recipients = await recipientsOf(target.hub, owner, to, address);
+    if (isGroup(to) ? recipients.length === 0 : !(await isDevice(target, to)))
+      throw await unknownTarget(target, this.#principal, owner, to, subtopic);
+    return recipients;
+  }
+
+  /** Why a command that was sent may not be in the log. */
+  #lossHint(partitions: readonly Partition[], to: string | undefined): string | undefined {
+    const { hub, erasures } = this.#target;
+    if (to !== undefined && erasures?.get(to) !== undefined && readsReceipts(hub, this.#principal))
+      return "the device's erasure may have deleted it";
+    return partitions.some(({ logStartOffset }) => logStartOffset > 0)
+      ? 'retention may have deleted it'
+      : undefined;
   }
 
   #admitGroup(to: string): void {

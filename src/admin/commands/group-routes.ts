@@ -2,7 +2,6 @@
 import * as z from 'zod';
 import { resourceOwner } from '../../../protocols/access/owners.ts';
 import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
-import { auditDenial } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { refreshMetadata } from '../http/nodes.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
@@ -10,9 +9,10 @@ import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireMessaging } from '../mqtt/mqtt-admin.ts';
 import { payloadPreviewSchema, previewOfValue } from '../mqtt/payload-preview.ts';
-import { filtersOf, isGroup, requireCommandTopic, storageOf } from './addresses.ts';
+import { filtersOf, isGroup } from './addresses.ts';
+import { CommandRequest } from './command-request.ts';
 import { LogScanner, requireCurrent } from './log-scan.ts';
-import { groupNames, isDevice, mayFollow, maySend, recipientsOf, unknownTarget } from './recipients.ts';
+import { groupNames, mayFollow } from './recipients.ts';
 import { partitionsOf, scanNewest } from './scan-newest.ts';
 import { newCommandSchema } from './schemas.ts';
 import { RECEIPT_PROPERTY, readCommand } from './stored-command.ts';
@@ -49,7 +49,7 @@ export function groupCommandRoutes(server: HttpServer, target: AdminTarget, limi
   const { hub } = target;
 
   server.get('/api/v1/command-recipients', {
-    config: { role: 'operator', errorCodes: ['not_found', 'conflict', 'too_many_requests', 'not_ready'] },
+    config: { role: 'user', errorCodes: ['not_found', 'conflict', 'too_many_requests', 'not_ready'] },
     schema: {
       operationId: 'countCommandRecipients',
       summary: 'Count the devices that a command would be for, without sending it.',
@@ -57,17 +57,9 @@ export function groupCommandRoutes(server: HttpServer, target: AdminTarget, limi
       querystring: newCommandSchema.pick({ to: true, subtopic: true }),
       response: { 200: recipientsSchema, ...errorResponses },
     },
-    handler: async ({ principal, query: { to, subtopic } }) => {
-      const owner = resourceOwner(hub.access, principal);
-      await refreshMetadata(hub);
-      const mqttTopic = requireCommandTopic(hub, to, subtopic);
-      const address = { mqttTopic, topic: storageOf(target, mqttTopic, principal).topic };
-      if (!maySend(hub, principal, address))
-        throw auditDenial(hub.access, principal, 'write', 'mqtt', mqttTopic);
-      const recipients = await recipientsOf(hub, owner, to, address);
-      if (isGroup(to) ? recipients.length === 0 : !(await isDevice(target, to)))
-        throw await unknownTarget(target, principal, owner, to, subtopic);
-      return { mqttTopic, devices: recipients.length };
+    handler: ({ principal, query }) => {
+      const work = new CommandRequest(target, limits, principal);
+      return work.count(query).finally(() => work.release());
     },
   });
 

@@ -28,7 +28,7 @@ export function canExamine({ tally: { counts }, reader }: Inquiry): boolean {
 /** @param missOf returns undefined for a device that may still get the command */
 export async function countMissed(
   { target, command, tally, reader, signal }: Inquiry,
-  reason: 'expired' | 'unsubscribed' | 'session-deleted',
+  reason: 'expired' | 'unsubscribed' | 'session-deleted' | 'erased',
   timeMs: number,
   missOf: (name: string) => Promise<{ readonly alreadySent: boolean } | undefined>,
 ): Promise<void> {
@@ -52,17 +52,32 @@ export async function countMissed(
       tally.add({ ...command, ...miss, outcome: 'dropped', reason }, timeMs);
 }
 
+/** Whether the device's erasure has cancelled the command if it still waited, and has removed any receipt for it. */
+export function isErasedFor({ hub, erasures }: AdminTarget, name: string, command: StoredCommand): boolean {
+  const stamp = erasures?.receiptStampOf(name);
+  if (stamp === undefined) return false;
+  const { arrivalStamp, timestampMs } = command;
+  return arrivalStamp === 0 ? timestampMs <= hub.arrivals.timeOf(stamp) : arrivalStamp <= stamp;
+}
+
 /**
- * A removed device has a receipt only if it had a session.
+ * An erased device has lost its receipt, and a removed one has a receipt only if it had a session.
  * @param candidates the result of `removedSince`, which is in the tally
  */
-export async function countRemoved(inquiry: Inquiry, candidates: readonly string[]): Promise<void> {
+export async function countErasedAndRemoved(inquiry: Inquiry, candidates: readonly string[]): Promise<void> {
   const { target, command, to, tally } = inquiry;
   const { hub } = target;
   const { removed } = hub.users.devices;
-  const missing = removed.size === 0 ? [] : tally.missingNames().filter((name) => removed.has(name));
-  const names = [...new Set(missing.concat(candidates))].filter((name) => tally.isWaiting(name));
+  const missing = tally.missingNames();
+  const gone = new Set(missing.filter((name) => removed.has(name)).concat(candidates));
+  const names = [...gone].filter((name) => tally.isWaiting(name));
   for (const name of names) if (!wasRecipient(hub, name, to, command)) tally.exclude(name);
+  // This comes first, because a device that was removed and erased may have had a receipt too.
+  const erased = new Set(missing.filter((name) => isErasedFor(target, name, command)));
+  if (erased.size > 0 && canExamine(inquiry))
+    await countMissed(inquiry, 'erased', hub.clock.now(), async (name) =>
+      erased.has(name) ? { alreadySent: true } : undefined,
+    );
   if (names.length === 0 || !canExamine(inquiry)) return;
   await countMissed(inquiry, 'session-deleted', hub.clock.now(), async (name) =>
     removed.has(name) ? { alreadySent: false } : undefined,

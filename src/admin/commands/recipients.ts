@@ -16,20 +16,23 @@ const NAMES_PER_STEP = 128;
 const CLIENTS_SUGGESTED_MAX = 1000;
 const GROUP_TOPICS_CACHED = 4;
 
-type Address = Pick<StoredCommand, 'mqttTopic' | 'topic'>;
+export type Address = Pick<StoredCommand, 'mqttTopic' | 'topic'>;
 
 export function maySend({ access }: Hub, principal: Principal, { mqttTopic, topic }: Address): boolean {
   return access.allowsMqtt(principal, 'write', mqttTopic, topic);
 }
 
+export function readsReceipts({ access, settings: { receiptsTopic } }: Hub, principal: Principal): boolean {
+  return receiptsTopic !== undefined && access.allows(principal, 'read', 'topic', receiptsTopic);
+}
+
 /** Any command but the caller's own needs the right to read the receipts topic, which has the same facts. */
 export function mayFollow(hub: Hub, principal: Principal, command: StoredCommand): boolean {
-  const { access, settings } = hub;
-  const readsReceipts =
-    settings.receiptsTopic !== undefined && access.allows(principal, 'read', 'topic', settings.receiptsTopic);
+  const { access } = hub;
+  const mayRead = readsReceipts(hub, principal);
   if (maySend(hub, principal, command))
-    return readsReceipts || !access.enforced || command.sender === principal.name;
-  return readsReceipts && access.allowsMqtt(principal, 'read', command.mqttTopic, command.topic);
+    return mayRead || !access.enforced || command.sender === principal.name;
+  return mayRead && access.allowsMqtt(principal, 'read', command.mqttTopic, command.topic);
 }
 
 /** A group's members are the added devices that may read its topic now. */

@@ -5,7 +5,6 @@ import type {
   DelayedView,
   DelayQueue,
   DelaySummary,
-  Principal,
   DelayedMessage as StoredMessage,
 } from '../../../protocols/port/index.ts';
 import { DELAY_TOPIC } from '../../../protocols/records/delay-topic.ts';
@@ -18,6 +17,7 @@ import { admitRead } from '../http/read-quota.ts';
 import { booleanQuery, count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { type PayloadPreview, payloadPreviewSchema, previewOf } from '../mqtt/payload-preview.ts';
+import { allowsDelayed } from '../mqtt/pending-delayed.ts';
 
 const ID = /^[0-9a-f]{32}$/;
 
@@ -139,7 +139,7 @@ export function delayedRoutes(server: HttpServer, target: AdminTarget): void {
         view.topic === (query.topic ?? view.topic) &&
         view.user === (query.user ?? view.user) &&
         view.topic.toLowerCase().includes(search) &&
-        allows(target, principal, 'read', view);
+        allowsDelayed(target, principal, 'read', view);
       const contents = new Map<string, Contents>();
       const onListed = (id: string, message: StoredMessage): void => {
         const { key, payload } = contentsOf(message, previewOf);
@@ -165,7 +165,7 @@ export function delayedRoutes(server: HttpServer, target: AdminTarget): void {
     handler: async ({ principal, params: { id } }) => {
       const quota = admitRead(hub, principal);
       const found = await servedQueue(target)?.get(id).catch(throwUnreadable);
-      if (found === undefined || !allows(target, principal, 'read', found.view)) throw notPending(id);
+      if (found === undefined || !allowsDelayed(target, principal, 'read', found.view)) throw notPending(id);
       quota.charge(found.view.bytes);
       return { ...found.view, ...contentsOf(found.message, wholeOf) };
     },
@@ -184,8 +184,8 @@ export function delayedRoutes(server: HttpServer, target: AdminTarget): void {
       const queue = servedQueue(target);
       const view = (await queue?.get(id).catch(throwUnreadable))?.view;
       if (queue === undefined || view === undefined) throw notPending(id);
-      if (!allows(target, principal, 'write', view)) {
-        if (!allows(target, principal, 'read', view)) throw notPending(id);
+      if (!allowsDelayed(target, principal, 'write', view)) {
+        if (!allowsDelayed(target, principal, 'read', view)) throw notPending(id);
         throw auditDenial(
           hub.access,
           principal,
@@ -224,18 +224,6 @@ function servedQueue({ hub }: AdminTarget): DelayQueue | undefined {
   const queue = hub.delays?.queue;
   if (queue?.summary() !== undefined) return queue;
   throw new AdminError('not_ready', 'the delay queue is not loaded', { hint: 'retry' });
-}
-
-function allows(
-  { hub, messaging }: AdminTarget,
-  principal: Principal,
-  operation: 'read' | 'write',
-  { protocol, topic, clientId, user }: DelayedView,
-): boolean {
-  if (!hub.access.enforced) return true;
-  if (protocol === 'kafka') return hub.access.allows(principal, operation, 'topic', topic);
-  const mapping = messaging?.mappings.ofTopic(topic, clientId ?? '', user);
-  return typeof mapping === 'object' && hub.access.allowsMqtt(principal, operation, topic, mapping.topic);
 }
 
 function notPending(id: string): AdminError {

@@ -74,6 +74,7 @@ const erasureSchema = z
     state: z.enum(['starting', 'erasing', 'done']),
     cutoffMs: milliseconds.nullable().meta({ description: 'Later messages stay.' }),
     doneAtMs: milliseconds.nullable(),
+    filters: texts.meta({ description: 'The MQTT topics that it covers. Messages on others stay.' }),
     remainingBytes: count.optional().meta({
       description: 'The uncompressed bytes that all replicas have yet to search, for all running erasures.',
     }),

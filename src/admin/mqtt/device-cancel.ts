@@ -1,6 +1,7 @@
 // The route that cancels the messages that wait for a device.
 
 import * as z from 'zod';
+import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -8,6 +9,7 @@ import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { countWaiting } from './devices.ts';
 import { clientParams, requireMqttAdmin } from './mqtt-admin.ts';
+import { findPending, pendingSchema } from './pending-delayed.ts';
 import { sessionNotFoundError } from './sessions.ts';
 
 const resultSchema = z
@@ -20,11 +22,15 @@ const resultSchema = z
     retained: count.optional().meta({
       description: "An added device's retained commands, which still arrive. Absent if there is none.",
     }),
+    delayed: pendingSchema.optional().meta({
+      description: 'The delayed messages for the device, which still arrive. Absent if there is none.',
+    }),
   })
   .meta({ id: 'MqttCancellation', description: 'The messages that were dropped.' });
 export type Cancellation = z.output<typeof resultSchema>;
 
 export function deviceCancelRoute(server: HttpServer, target: AdminTarget): void {
+  const { hub } = target;
   server.post('/api/v1/mqtt/devices/:client/messages::cancel', {
     config: {
       role: 'operator',
@@ -52,7 +58,16 @@ export function deviceCancelRoute(server: HttpServer, target: AdminTarget): void
       if (result.refused === 'unavailable')
         throw new AdminError('not_ready', `the messages may still be queued: ${result.message}`);
       const { cancelled, alreadySent, retained } = result;
-      return { clientId, cancelled, alreadySent, retained };
+      const device = await mqtt.devices.read(clientId).catch(() => undefined);
+      const filters = [
+        ...(device?.subscriptions.map(({ filter }) => filter) ?? []),
+        // An added device's commands also wait while it is not subscribed.
+        ...(hub.users.devices.added.has(clientId)
+          ? deviceTopicsOf(hub.settings).filters('commands', clientId)
+          : []),
+      ];
+      const delayed = await findPending(target, { principal, filters });
+      return { clientId, cancelled, alreadySent, retained, delayed };
     },
   });
 }

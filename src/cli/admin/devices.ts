@@ -17,7 +17,6 @@ import {
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
 import { filterTable, formatQueued } from './clients.ts';
-import { addSendCommands } from './device-commands.ts';
 
 type ListOptions = AdminOptions & Partial<Record<'search' | 'byUser' | 'address' | 'state' | 'sort', string>>;
 
@@ -157,18 +156,29 @@ export function addDeviceCommands(cli: CommandLine): Command {
         print(io, options, await admin.request<Cancellation>('POST', path), formatCancellation);
       }),
     );
-  addSendCommands(cli, devices);
   return devices;
 }
 
-function formatCancellation({ cancelled, alreadySent, retained = 0 }: Cancellation): string {
+function formatCancellation({ cancelled, alreadySent, retained = 0, delayed }: Cancellation): string {
   const note = alreadySent > 0 ? ' (the device may still act on them; they are not sent again)' : '';
   const kept = retained > 0 ? `Retained, and not cancelled: ${retained}\n` : '';
   const hint =
     cancelled + alreadySent + retained > 0
       ? 'A retained message still arrives at each subscription. To remove one, run polylog retained clear TOPIC.\n'
       : '';
-  return `Queued messages cancelled: ${cancelled}\nAlready sent, and not acknowledged: ${alreadySent}${note}\n${kept}${hint}`;
+  return `Queued messages cancelled: ${cancelled}\nAlready sent, and not acknowledged: ${alreadySent}${note}\n${kept}${hint}${formatDelayed(delayed)}`;
+}
+
+function formatDelayed(delayed: Cancellation['delayed']): string {
+  if (delayed === undefined) return '';
+  const { count, isComplete, items } = delayed;
+  const rows = items.map(({ id, dueMs, mqttTopic }) => [id, formatTimestamp(dueMs), mqttTopic]);
+  return [
+    `Delayed, and not cancelled: ${isComplete ? count : count > 0 ? `at least ${count}` : 'unknown'}\n`,
+    rows.length > 0 ? table(['ID', 'DUE', 'MQTT TOPIC'], rows, undefined) : '',
+    isComplete && items.length === count ? '' : 'To find them all, run polylog delayed list.\n',
+    'A delayed message still arrives when it is due. To cancel one for all its recipients, run polylog delayed cancel ID.\n',
+  ].join('');
 }
 
 async function printMessages(

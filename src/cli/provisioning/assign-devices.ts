@@ -8,7 +8,7 @@ import { print } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { DeviceFile, updateFile } from './device-file.ts';
 import { sendDevices } from './device-requests.ts';
-import { awaitErasures, describeRecords } from './erase-devices.ts';
+import { awaitErasures, describeRecords, PARTIAL_NOTE } from './erase-devices.ts';
 import { appendHistory } from './history-file.ts';
 import { type FileOptions, namesWith, printOutcomes, rejectSkipped } from './report.ts';
 import { rejectNamesWith, requestedNames, shortList } from './requested-names.ts';
@@ -81,7 +81,7 @@ export async function assignDevices(
   if (options.erase && options.output === 'table') {
     const records = results.reduce((sum, { erasedRecords = 0 }) => sum + erasedRecords, 0);
     const isCountComplete = results.every((result) => result.isCountComplete !== false);
-    io.out(describeRecords('erased', { records, isCountComplete }));
+    io.out(describeRecords('erased', { records, isCountComplete }) + (options.partial ? PARTIAL_NOTE : ''));
   }
   rejectSkipped(outcomes, options.erase ? { ...REASONS, 'has-history': UNERASABLE } : REASONS, io);
   if (!isBackedUp)

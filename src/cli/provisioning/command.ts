@@ -151,12 +151,13 @@ function addEraseCommands(cli: CommandLine, devices: Command): void {
         cli.io,
         options,
         admin.items<DeviceErasure>('/api/v1/device-erasures'),
-        ['DEVICE', 'STATE', 'CUTOFF', 'DONE', 'WAITS-FOR'],
-        ({ name, state, cutoffMs, doneAtMs, obstacle = null }) => [
+        ['DEVICE', 'STATE', 'CUTOFF', 'DONE', 'WAITS-FOR', 'TOPICS'],
+        ({ name, state, cutoffMs, doneAtMs, obstacle = null, filters = [] }) => [
           name,
           state,
           ...[cutoffMs, doneAtMs].map(formatTimestamp),
           obstacle,
+          filters.join(', '),
         ],
       ),
     ),

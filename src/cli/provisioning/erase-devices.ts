@@ -17,6 +17,7 @@ const DEVICES_PER_REQUEST = 1000;
 const REQUEST_TIMEOUT_MS = 120_000;
 const POLL_MS = 250;
 const FILTERS_SHOWN_MAX = 20;
+export const PARTIAL_NOTE = 'Only the known topics were erased. Messages on other topics remain.\n';
 const CONTINUES = 'The hub continues the erasure. polylog devices erasures shows its progress.';
 
 export async function eraseDevices(
@@ -39,7 +40,7 @@ export async function eraseDevices(
   }
   print(io, options, plan, () =>
     options.yes
-      ? `Devices erased: ${names.length}.\n${describeRecords('erased', plan)}`
+      ? `Devices erased: ${names.length}.\n${describeRecords('erased', plan)}${options.partial ? PARTIAL_NOTE : ''}`
       : `${describeRecords('found', plan)}Nothing was erased. To erase these messages for good, add --yes.\n`,
   );
 }

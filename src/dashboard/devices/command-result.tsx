@@ -25,7 +25,9 @@ const COLUMNS: Column<CommandStatus['missing'][number]>[] = [
     title: 'Outcome',
     class: 'fill wrap',
     cell: ({ outcome, reason, alreadySent }) =>
-      `${alreadySent ? 'Already sent, then ' : ''}${outcome}${reason === null ? '' : `: ${reason}`}`,
+      reason === 'erased'
+        ? 'Unknown, because the device was erased'
+        : `${alreadySent ? 'Already sent, then ' : ''}${outcome}${reason === null ? '' : `: ${reason}`}`,
   },
 ];
 

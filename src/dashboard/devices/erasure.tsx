@@ -69,11 +69,12 @@ export function ErasureProgress({ name }: { name: string }) {
   const { data } = useApi<Page<DeviceErasure>>(withQuery('device-erasures', { search: name, limit: 1000 }));
   const erasure = data?.items.find((each) => each.name === name);
   if (erasure === undefined) return null;
-  const { state, cutoffMs, doneAtMs, remainingBytes, obstacle } = erasure;
+  const { state, cutoffMs, doneAtMs, remainingBytes, obstacle, filters } = erasure;
   if (state === 'done')
     return (
       <div class="notice good" role="status">
-        Its messages up to {formatTime(cutoffMs)} were erased at {formatTime(doneAtMs)}.
+        Its messages up to {formatTime(cutoffMs)} were erased at {formatTime(doneAtMs)}, on{' '}
+        <code class="wrap">{filters.join(', ')}</code>. Other topics were not erased.
       </div>
     );
   return (

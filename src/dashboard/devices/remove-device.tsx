@@ -45,8 +45,8 @@ function RemoveForm({ name, close }: { name: string; close(): void }) {
         <>
           <p>
             This locks <b>{name}</b> out at once, and drops{' '}
-            {device ? formatWaiting(device) : 'all its waiting messages'}. Its name stays blocked. Type it to
-            confirm.
+            {device ? formatWaiting(device) : 'all its waiting messages'}. Its retained and delayed commands
+            are kept. Its name stays blocked. Type it to confirm.
           </p>
           <p>
             If this device was added in the dashboard, <b>the removal cannot be undone</b>, because no file

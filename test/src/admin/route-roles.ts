@@ -3,14 +3,14 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
   anyone: 'getLiveness getReadiness getSession logIn logOut',
   user: `getOpenApi listTopics listValidatedTopics getTopic getTopicOffsets readRecords getRecord tailRecords appendRecords
     getGroupOffsets resetGroupOffsets publishMqttMessage listRetainedMessages listMqttLastValues getRecordForms
-    getSeries sendCommand getCommand`,
+    getSeries sendCommand getCommand countCommandRecipients`,
   viewer: `getReassignments getInfo getClusterStatus listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
     previewRetention getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
     listQueues getQueue getQueueSettings listQueueGivenUp listMqttDevices getMqttDevice listMqttDeviceMessages
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview listProblems getHistory
     listPartitionReplicas getScrub getBackups getClock listVolumes getTopicVolumes listConsumers getConsumer listMqttTopics listSinks listSinkGivenUp
     getDelayQueue listDelayedMessages getDelayedMessage listGroupCommands`,
-  operator: `countCommandRecipients setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
+  operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteQueue alterQueueSettings redriveQueue dismissQueueGivenUp redriveSink dismissSinkGivenUp
     dismissQueueRecords redriveQueueRecords redriveSinkRecords dismissSinkRecords dismissMqttBridgeLosses pauseSink resumeSink
     deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession cancelMqttDeviceMessages clearRetainedMessages testSink flushSink resetMqttBridge resetSink releaseSink deleteSink cancelDelayedMessage`,
