@@ -6,8 +6,11 @@ import { MIB } from './value-kinds.ts';
 export type IoThreadsSetting = number | 'auto';
 
 const THREADS_MAX = 64;
-/** The main thread is the limit long before this many are busy. */
-const AUTO_THREADS_MAX = 4;
+/**
+ * For each CPU second of the main thread, the threads need about two: near saturation, and while a fleet connects with
+ * RSA-2048 and client certificates. A further thread would only take memory.
+ */
+const AUTO_THREADS_MAX = 2;
 /** A thread takes tens of megabytes, which a small memory limit cannot spare. */
 const MEMORY_BYTES_PER_THREAD = 512 * MIB;
 

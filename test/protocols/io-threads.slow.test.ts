@@ -134,8 +134,8 @@ describe('server.io_threads', () => {
     [2, 64, 0],
     [3, 64, 1],
     [4, 64, 2],
-    [64, 64, 4],
-    [64, 1, 2],
+    [64, 64, 2],
+    [64, 0.75, 1],
     [64, 0.25, 0],
   ])('"auto" with %i cores and %f GiB gives %i', (cores, gibibytes, expected) => {
     expect(automaticIoThreads(gibibytes * GIB, cores)).toBe(expected);
