@@ -1,12 +1,23 @@
 // The heap of an idle device in a fleet of `polylog init --fleet`. Counts do not depend on the machine's speed.
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { openSite, type Site } from '../habits/harness/site.ts';
 import { publish, subscribe } from '../helpers/mqtt-operations.ts';
 
-/** The last measurement. Lower it when a change saves memory. A feature that a device does not use must not raise it. */
-const BASELINE = { objects: 143, bytes: 13_000 };
+interface Weight {
+  objects: number;
+  bytes: number;
+}
+
+/**
+ * The last measurements, summed over all threads. Lower them when a change saves memory. A feature that a device does not
+ * use must not raise them.
+ */
+const BASELINES = [
+  { ioThreads: 0, objects: 143, bytes: 13_000 },
+  { ioThreads: 1, objects: 156, bytes: 14_200 },
+];
 const GROWTH_MAX = 1.1;
 
 /** The first devices pay for everything that exists once, such as compiled code. */
@@ -35,35 +46,42 @@ async function addFleet(site: Site, names: readonly string[]): Promise<void> {
   while (logins.length > 0) await Promise.all(logins.splice(0, CONCURRENT_COUNT).map(start));
 }
 
-/** Counts the hub's live objects, without code and native memory. */
-async function measureHeap({ hub, directory }: Site): Promise<typeof BASELINE> {
-  const find = () => readdirSync(directory).find((name) => name.endsWith('.heapsnapshot'));
+/** Counts the live objects of the main thread and the I/O threads, without code and native memory. */
+async function measureHeap({ hub, directory }: Site): Promise<Weight> {
+  const marker = join(directory, 'snapshots-written');
   process.kill(hub!.process.pid, 'SIGUSR2');
-  await expect.poll(find, POLL).toBeDefined();
-  // The hub answers when it has written the snapshot.
-  await hub!.get('/health/live');
-  const file = join(directory, find()!);
-  const { snapshot, nodes } = JSON.parse(readFileSync(file, 'utf8'));
-  rmSync(file);
-  const { node_fields: fields, node_types: types } = snapshot.meta;
+  await expect.poll(() => existsSync(marker), POLL).toBe(true);
+  rmSync(marker);
   const total = { objects: 0, bytes: 0 };
-  for (let at = 0; at < nodes.length; at += fields.length) {
-    if (['code', 'native'].includes(types[0][nodes[at + fields.indexOf('type')]])) continue;
-    total.objects++;
-    total.bytes += nodes[at + fields.indexOf('self_size')];
+  for (const name of readdirSync(directory).filter((name) => name.endsWith('.heapsnapshot'))) {
+    const { snapshot, nodes, strings } = JSON.parse(readFileSync(join(directory, name), 'utf8'));
+    rmSync(join(directory, name));
+    // Other threads come and go.
+    if (!name.startsWith('main') && !strings.includes('SocketRelay')) continue;
+    const { node_fields: fields, node_types: types } = snapshot.meta;
+    for (let at = 0; at < nodes.length; at += fields.length) {
+      if (['code', 'native'].includes(types[0][nodes[at + fields.indexOf('type')]])) continue;
+      total.objects++;
+      total.bytes += nodes[at + fields.indexOf('self_size')];
+    }
   }
   return total;
 }
 
-test('an idle device has not gained a tenth in heap objects or bytes', { timeout: 300_000 }, async () => {
-  const environment = { NODE_OPTIONS: '--heapsnapshot-signal=SIGUSR2' };
-  const site = await openSite('polylog', { environment, ioThreads: 0 }, onTestFinished);
-  await addFleet(site, namesOf('first', FIRST_COUNT));
-  const before = await measureHeap(site);
-  await addFleet(site, namesOf('meter', MEASURED_COUNT));
-  const after = await measureHeap(site);
-  for (const unit of ['objects', 'bytes'] as const)
-    expect
-      .soft((after[unit] - before[unit]) / MEASURED_COUNT, unit)
-      .toBeLessThan(GROWTH_MAX * BASELINE[unit]);
-});
+test.for(BASELINES)(
+  'an idle device has not gained a tenth in heap objects or bytes, with $ioThreads I/O threads',
+  { timeout: 300_000 },
+  async ({ ioThreads, ...baseline }, { onTestFinished }) => {
+    const preload = join(import.meta.dirname, 'heap-snapshots.cjs');
+    const environment = { NODE_OPTIONS: `--require ${JSON.stringify(preload)}` };
+    const site = await openSite('polylog', { environment, ioThreads }, onTestFinished);
+    await addFleet(site, namesOf('first', FIRST_COUNT));
+    const before = await measureHeap(site);
+    await addFleet(site, namesOf('meter', MEASURED_COUNT));
+    const after = await measureHeap(site);
+    for (const unit of ['objects', 'bytes'] as const)
+      expect
+        .soft((after[unit] - before[unit]) / MEASURED_COUNT, unit)
+        .toBeLessThan(GROWTH_MAX * baseline[unit]);
+  },
+);

@@ -3,6 +3,8 @@ import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { pollSockets } from '../../../storage/base/event-loop.ts';
 import { assertNotFreed, CHECKS_BUFFERS, freeWhenWritten } from '../../../storage/base/free-buffer.ts';
+import { destroyOnError } from '../destroy-on-error.ts';
+import { readChunks } from '../direct-reads.ts';
 import { noteWindow, slicePackets } from '../packet-slices.ts';
 import { LOCAL_SOCKETS } from '../socket-source.ts';
 import { setTcpKeepalive } from '../tcp-keepalive.ts';
@@ -34,6 +36,11 @@ export interface RelayOrigin {
   readonly isWebSocket: boolean;
   handshaker(): TlsHandshaker;
 }
+
+const RELAY = Symbol('relay');
+
+/** All streams share the listeners at the end of this file, so that a connection needs no closures. */
+type RelayedStream = Duplex & { [RELAY]: SocketRelay };
 
 export class SocketRelay {
   readonly #id: number;
@@ -133,6 +140,9 @@ export class SocketRelay {
       onFailed: (error) => events.send({ type: 'tls-failed', id, error }),
       onStarted: () => events.send({ type: 'tls-started', id }),
       onSecure: (socket, presented, session) => {
+        // The TLS socket reports both, and a second listener for an event takes an array.
+        this.#tcp.off('error', onError).off('close', onClose);
+        socket.off('error', destroyOnError);
         this.#socket = socket;
         this.#reportClose(socket);
         events.send({ type: 'secure', id, presented, session });
@@ -164,18 +174,21 @@ export class SocketRelay {
   #forward(): void {
     if (this.#isForwarding) return;
     this.#isForwarding = true;
-    const id = this.#id;
-    const socket: Duplex = this.#stream;
-    const { events } = this.#context;
+    const stream = this.#stream;
     // The main thread decides when to end.
-    socket.allowHalfOpen = true;
-    socket.on('data', (chunk: Buffer) => {
-      if (this.#isClosed) return;
-      this.#useWindow(chunk.length);
-      events.moveBytes(id, chunk);
-    });
-    socket.on('end', () => this.#sendAfterInput({ type: 'ended', id }));
-    socket.resume();
+    stream.allowHalfOpen = true;
+    readChunks(stream, onChunk);
+    stream.on('end', onEnd).resume();
+  }
+
+  onChunk(chunk: Buffer): void {
+    if (this.#isClosed) return;
+    this.#useWindow(chunk.length);
+    this.#context.events.moveBytes(this.#id, chunk);
+  }
+
+  onInputEnded(): void {
+    this.#sendAfterInput({ type: 'ended', id: this.#id });
   }
 
   #useWindow(bytes: number): void {
@@ -204,19 +217,23 @@ export class SocketRelay {
     this.#context.sharedReadBytes += Math.max(this.#unconsumedBytes, READ_WINDOW_BYTES_MIN) - before;
   }
 
-  #reportClose(socket: Duplex): void {
-    socket.on('error', (error) => {
-      this.#error ??= errorText(error);
-    });
-    socket.on('close', () => {
-      // The outermost stream reports the close, because it may emit its last events after the TCP socket has closed.
-      if (socket !== this.#stream) return;
-      this.#isClosed = true;
-      this.#addUnconsumed(-this.#unconsumedBytes);
-      this.#context.onClosed(this.#id);
-      // A TLS socket closes after its TCP socket, and only then reports why its handshake failed.
-      process.nextTick(() => this.#sendAfterInput({ type: 'closed', id: this.#id, error: this.#error }));
-    });
+  #reportClose(stream: Duplex): void {
+    (stream as RelayedStream)[RELAY] = this;
+    stream.on('error', onError).on('close', onClose);
+  }
+
+  onStreamError(error: Error): void {
+    this.#error ??= errorText(error);
+  }
+
+  onStreamClosed(stream: Duplex): void {
+    // The outermost stream reports the close, because it may emit its last events after the TCP socket has closed.
+    if (stream !== this.#stream) return;
+    this.#isClosed = true;
+    this.#addUnconsumed(-this.#unconsumedBytes);
+    this.#context.onClosed(this.#id);
+    // A TLS socket closes after its TCP socket, and only then reports why its handshake failed.
+    process.nextTick(() => this.#sendAfterInput({ type: 'closed', id: this.#id, error: this.#error }));
   }
 
   /** Starts a new batch, so that the main thread runs the ticks and promises of earlier input first, as after a read. */
@@ -224,4 +241,21 @@ export class SocketRelay {
     this.#context.events.flush();
     this.#context.events.send(event);
   }
+}
+
+function onChunk(this: Duplex, chunk: Buffer): void {
+  (this as RelayedStream)[RELAY].onChunk(chunk);
+}
+
+function onEnd(this: RelayedStream): void {
+  this[RELAY].onInputEnded();
+}
+
+function onError(this: RelayedStream, error: Error): void {
+  this[RELAY].onStreamError(error);
+  destroyOnError.call(this);
+}
+
+function onClose(this: RelayedStream): void {
+  this[RELAY].onStreamClosed(this);
 }

@@ -51,7 +51,7 @@ export class ThreadSocket extends Duplex implements ClientSocket {
   /** Completes the write in progress. */
   #onConfirmed: (() => void) | undefined;
   #onFinished: (() => void) | undefined;
-  readonly #polls: (() => void)[] = [];
+  #polls: (() => void)[] | undefined;
 
   constructor(id: number, endpoints: Endpoints, origin: SocketOrigin) {
     super({ allowHalfOpen: origin.allowHalfOpen });
@@ -92,7 +92,9 @@ export class ThreadSocket extends Duplex implements ClientSocket {
     await nextTurn();
     if (!this.#isClosed && !this.destroyed) {
       this.#commands.send({ type: 'poll', id: this.#id });
-      await new Promise<void>((resolve) => this.#polls.push(resolve));
+      await new Promise<void>((resolve) => {
+        this.#polls = [...(this.#polls ?? []), resolve];
+      });
     }
     await nextTurn();
   }
@@ -160,7 +162,8 @@ export class ThreadSocket extends Duplex implements ClientSocket {
         this.#completeWrite();
         break;
       case 'polled':
-        this.#polls.shift()?.();
+        this.#polls?.shift()?.();
+        if (this.#polls?.length === 0) this.#polls = undefined;
         break;
       case 'ended':
         this.#hasEnded = true;
@@ -246,6 +249,6 @@ export class ThreadSocket extends Duplex implements ClientSocket {
   }
 
   #resolvePolls(): void {
-    for (const resolve of this.#polls.splice(0)) resolve();
+    for (const resolve of this.#polls?.splice(0) ?? []) resolve();
   }
 }
