@@ -238,8 +238,8 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 
   /** Applies changes of users and rules to connections and stored state. Returns the functions that unsubscribe. */
-  #followSecurity({ sessions, shared }: Context): (() => void)[] {
-    const { authenticator, access, users } = this.#hub;
+  #followSecurity({ sessions, shared, directory }: Context): (() => void)[] {
+    const { authenticator, access, users, rules } = this.#hub;
     const onUserDeleted = (names?: readonly string[]) => {
       sessions.onUserDeleted(names);
       shared.onUserDeleted();
@@ -256,6 +256,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
           authentication.revalidateClientId();
       }),
       users.onDeletion(onUserDeleted),
+      rules.denialLog?.follow((clientId, denials) => directory.denied(clientId, denials)) ?? (() => {}),
     ];
   }
 
@@ -560,11 +561,11 @@ async function openShares(
 async function openDirectory(
   hub: Hub,
   sessions: LocalSessions | ClusterSessions,
-  { history }: Devices,
+  devices: Devices,
 ): Promise<DeviceDirectory> {
-  if (sessions instanceof LocalSessions) return new LocalDirectory(history);
+  if (sessions instanceof LocalSessions) return new LocalDirectory(devices);
   const { ClusterDirectory } = await import('./server/cluster/devices/cluster-directory.ts');
-  return new ClusterDirectory(hub, sessions.multiNode, sessions.table, history);
+  return new ClusterDirectory(hub, sessions.multiNode, sessions.table, devices);
 }
 
 const NOTHING_RETAINED: RetainedView = { count: 0, byteLength: 0, heldBytes: 0 };

@@ -67,6 +67,8 @@ export interface DeviceConnection extends DeviceOrigin {
 export interface DeviceRefusal extends DeviceOrigin {
   readonly atMs: number;
   readonly reason: string;
+  /** Set if the login was not the device's own, so that the refusal is not why the device is offline. */
+  readonly isOtherUser?: boolean | undefined;
 }
 
 /** Counted since the device entered the history. */
@@ -89,10 +91,15 @@ export interface DeviceView extends DeviceConnection, QueueSize {
   readonly removedAtMs?: number | undefined;
   readonly neverConnected: boolean;
   readonly lastSeenMs: number | undefined;
+  /** To the second. Undefined if it has published nothing, or a crash has lost the time. */
+  readonly lastMessageMs: number | undefined;
+  /** In about the last minute. */
+  readonly recentMessages: number;
   /** Set with the warning `silent`. */
   readonly silentSinceMs?: number | undefined;
   /** In about the last hour. */
   readonly reconnects: number;
+  /** The refusal that keeps the device offline, or else the newest. */
   readonly lastRefusal: DeviceRefusal | undefined;
   readonly warnings: readonly DeviceWarning[];
   readonly counters: DeviceCounters;
@@ -194,7 +201,7 @@ export interface WrongAddress {
   readonly atMs: number;
 }
 
-export type DeviceOrder = 'name' | 'queued' | 'reconnects' | 'dropped';
+export type DeviceOrder = 'name' | 'queued' | 'reconnects' | 'dropped' | 'last-message' | 'messages';
 
 export interface DeviceQuery {
   /** The last client ID of the previous page. */

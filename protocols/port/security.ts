@@ -199,6 +199,26 @@ export interface Denial extends DenialDetails {
   readonly reason: string | undefined;
 }
 
+/** The denials of one MQTT client, as they are stored. */
+export interface ClientDenials {
+  /** Without the rules from a login service, which can be large. */
+  readonly principal: Principal;
+  readonly hasLoginRules: boolean;
+  /** Oldest first. */
+  readonly requests: readonly Omit<Denial, 'user' | 'clientId' | 'reason'>[];
+}
+
+/** Lets the MQTT front end keep the denials of its clients across restarts. */
+export interface DenialLog {
+  /**
+   * Sets the one listener. It is called for a client's first few denials in five minutes, but not for their repeats.
+   * Returns a function that passes it the remaining changes, and unsubscribes.
+   */
+  follow(listener: (clientId: string, denials: ClientDenials) => void): () => void;
+  /** Does nothing if this node already has denials of the client. */
+  restore(denials: ClientDenials): void;
+}
+
 export interface SecurityError {
   readonly error:
     | 'disabled'
@@ -225,4 +245,6 @@ export interface RuleAdmin {
   explain(principal: Principal, operation: Operation, kind: RuleKind, name: string): AccessDecision;
   /** This node's recent denials of MQTT requests and topic creations, newest client first. */
   denials(clientId?: string): Iterable<Denial>;
+  /** Undefined while security is off. */
+  readonly denialLog?: DenialLog;
 }

@@ -59,6 +59,8 @@ it('lists the devices, and marks those that need attention', async () => {
 });
 
 it('filters, searches and sorts', async () => {
+  await ui.click('Quietest');
+  await ui.sees(' ago', ui.row(HTML).first());
   await ui.click('Reconnects');
   await ui.seesColumn(5, ['3', '2', '0', '0']);
   await ui.click('Warnings');

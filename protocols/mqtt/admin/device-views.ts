@@ -10,6 +10,13 @@ import type { Context } from '../client.ts';
 import { userOf } from '../fleet/devices/departure.ts';
 import type { DeviceRecord } from '../fleet/devices/device-record.ts';
 import type { LiveDevice } from '../fleet/devices/directory.ts';
+import {
+  lastMessageMs,
+  type MessageCounts,
+  NO_MESSAGES,
+  recentMessages,
+  sumOfMessages,
+} from '../sessions/live/message-counts.ts';
 import type { IndexEntry } from '../sessions/persistence/session-index.ts';
 import { toDeviceWill } from './live-devices.ts';
 import { type QueueSizes, READ_MAX, type Refresh } from './queue-sizes.ts';
@@ -48,6 +55,12 @@ export function lastConnectionOf(device: KnownDevice): DeviceConnection {
     disconnectReason: entry && (disconnectedAtMs < 0 ? 'hub-restarted' : 'unknown'),
     disconnectDetail: undefined,
   };
+}
+
+/** @param live the counts of the open connection, without which a connected device's are unknown */
+export function messagesOf({ record }: KnownDevice, live: MessageCounts | undefined): MessageCounts {
+  if (!record?.isConnected) return record ?? NO_MESSAGES;
+  return live === undefined ? NO_MESSAGES : sumOfMessages(record, live);
 }
 
 /** All but `denied`. */
@@ -114,6 +127,7 @@ function toDeviceView(
   const { clientId, record, entry } = device;
   const connection = lastConnectionOf(device);
   const connected = record?.isConnected === true;
+  const messages = messagesOf(device, live?.messages);
   const total = (name: 'published' | 'delivered' | 'dropped') =>
     (record?.[name] ?? 0) + ((connected && live?.[name]) || 0);
   return {
@@ -127,10 +141,12 @@ function toDeviceView(
     lastSeenMs: connected
       ? (live?.lastSeenMs ?? connection.connectedAtMs)
       : (record?.lastSeenMs ?? connection.disconnectedAtMs),
+    lastMessageMs: lastMessageMs(messages),
+    recentMessages: recentMessages(messages, nowMs),
     queued,
     queuedIsEstimate,
     reconnects: record?.reconnects(nowMs) ?? 0,
-    lastRefusal: record?.refusals[0],
+    lastRefusal: record?.lastRefusal,
     silentSinceMs: device.silentSinceMs,
     warnings: warningsOf(device, nowMs),
     counters: {

@@ -5,6 +5,7 @@ import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { isBridgeSession } from '../../mapping/bridge-names.ts';
 import type {
   DeviceDetail,
+  DeviceOrder,
   DevicePage,
   DeviceQuery,
   DeviceWarning,
@@ -12,6 +13,7 @@ import type {
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import { DeviceRoom } from '../fleet/added/device-room.ts';
+import { lastMessageMs, recentMessages } from '../sessions/live/message-counts.ts';
 import { isUnused } from '../sessions/state-records/session-records.ts';
 import { commandLifetimes } from './command-lifetimes.ts';
 import { cancelForDevice } from './device-cancel.ts';
@@ -20,12 +22,13 @@ import { countLeftovers, deleteLeftovers, retainedTopics } from './device-leftov
 import {
   type KnownDevice,
   lastConnectionOf,
+  messagesOf,
   readDeviceDetail,
   readDeviceView,
   warningsOf,
 } from './device-views.ts';
 import { eraseRetained } from './erase-retained.ts';
-import { liveDevices } from './live-devices.ts';
+import { liveDevices, liveMessages } from './live-devices.ts';
 import { MissedCommands } from './missed-commands.ts';
 import { byCodeUnits, SmallestNames } from './name-page.ts';
 import { OvertakenSessions } from './overtaken-sessions.ts';
@@ -122,6 +125,8 @@ export function createDeviceAdmin(
   /** Returns devices with their values, including those with the highest. */
   async function rank(selected: readonly KnownDevice[], { sort, limit }: DeviceQuery, refresh: Refresh) {
     if (sort === 'name') return { ranked: [], isPartial: false };
+    if (sort === 'last-message' || sort === 'messages')
+      return { ranked: await rankByMessages(selected, sort), isPartial: false };
     const live = sort === 'reconnects' ? [] : await directory.live({ top: sort });
     const liveValues = new Map(live.map((device) => [device.clientId, device[sort as 'queued' | 'dropped']]));
     const nowMs = hub.clock.now();
@@ -141,6 +146,20 @@ export function createDeviceAdmin(
       ranked: ranked.concat(stored.ranked.filter(({ value }) => value > 0)),
       isPartial: stored.isPartial,
     };
+  }
+
+  /** Without a message, an added device counts as quiet since its connection, and any other client comes last. */
+  async function rankByMessages(selected: readonly KnownDevice[], sort: DeviceOrder): Promise<Ranked[]> {
+    const connected = selected.flatMap(({ clientId, record }) => (record?.isConnected ? clientId : []));
+    const live = new Map(await directory.messages(connected));
+    const nowMs = hub.clock.now();
+    return selected.flatMap((device) => {
+      const { clientId, addedAtMs, record } = device;
+      const messages = messagesOf(device, live.get(clientId));
+      if (sort === 'messages') return { clientId, value: recentMessages(messages, nowMs) };
+      const sinceMs = lastMessageMs(messages) ?? (addedAtMs && record?.lastConnection?.connectedAtMs);
+      return sinceMs === undefined ? [] : { clientId, value: -sinceMs };
+    });
   }
 
   async function list(query: DeviceQuery): Promise<DevicePage> {
@@ -183,6 +202,7 @@ export function createDeviceAdmin(
 
   directory.serve({
     live: (query) => liveDevices(context, sizes, query),
+    messages: (clientIds) => liveMessages(context, clientIds),
     read: readCoordinated,
     denials: (clientId) => [...hub.rules.denials(clientId)],
     deliveries: (clientId) => nodeDeliveries(context, clientId),

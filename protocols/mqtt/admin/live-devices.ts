@@ -2,7 +2,8 @@
 import type { DeviceWill } from '../../port/index.ts';
 import type { Client, Context } from '../client.ts';
 import { activityOf } from '../fleet/devices/departure.ts';
-import type { LiveDevice, LiveQuery } from '../fleet/devices/directory.ts';
+import type { LiveDevice, LiveMessages, LiveQuery } from '../fleet/devices/directory.ts';
+import { sumOfMessages } from '../sessions/live/message-counts.ts';
 import type { StoredWill } from '../sessions/state-records/session-records.ts';
 import type { QueueSizes } from './queue-sizes.ts';
 import { liveSubscriptions } from './subscriptions.ts';
@@ -25,6 +26,13 @@ export async function liveDevices(
     if (mayRank) devices.push(toLiveDevice(client, sizes)!);
   }
   return devices.sort((left, right) => right[query.top] - left[query.top]).slice(0, TOP_MAX);
+}
+
+export function liveMessages({ clients }: Context, clientIds: readonly string[]): LiveMessages[] {
+  return clientIds.flatMap((clientId): LiveMessages[] => {
+    const session = clients.get(clientId)?.session;
+    return session === undefined ? [] : [[clientId, sumOfMessages(session)]];
+  });
 }
 
 function toLiveDevice(

@@ -46,6 +46,11 @@ const itemSchema = z
       .meta({ description: 'Whether an added device has yet to connect. Absent for other clients.' }),
     ...connectionFields,
     lastSeenMs: orNull(milliseconds, 'When the device last sent a packet.'),
+    lastMessageMs: orNull(
+      milliseconds,
+      'When the device last published, to the second. Null if it has not, or a crash has lost the time. Absent until `polylog cluster upgrade`.',
+    ).optional(),
+    recentMessages: count.optional().meta({ description: 'Its publishes in about the last minute.' }),
     silentSinceMs: milliseconds.optional().meta({
       description:
         'With the warning `silent`: the time of the last reading or, without one, the start of the count.',
@@ -53,8 +58,14 @@ const itemSchema = z
     ...queueFields,
     reconnects: count.meta({ description: 'In the last 50 to 60 minutes.' }),
     lastRefusal: orNull(
-      z.strictObject({ atMs: milliseconds, reason: z.string() }),
-      'The last refused CONNECT.',
+      z.strictObject({
+        atMs: milliseconds,
+        reason: z.string(),
+        otherUser: z.boolean().optional().meta({
+          description: "The login was not the device's own, so this is not why the device is offline.",
+        }),
+      }),
+      "The last refused CONNECT. The device's own takes precedence over another user's.",
     ),
     warnings: z.array(z.enum(WARNINGS)).meta({
       description:

@@ -1,7 +1,9 @@
 // Routes that list and describe MQTT devices.
 import * as z from 'zod';
+import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import type {
+  Denial,
   DeviceConnection,
   DeviceDetail,
   DeviceOrigin,
@@ -11,6 +13,7 @@ import type {
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { nameQuery, nextCursor, pageQuery, sortQuery } from '../http/paging.ts';
+import { requireFeature } from '../http/require-feature.ts';
 import { errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { deniedInCluster, isCurrentDenial, maySeeDenial } from '../security/denials.ts';
@@ -32,12 +35,15 @@ const listQuery = pageQuery.extend({
       description:
         '`warning` selects the devices with any warning. Transient clients are listed only with `transient` or a search.',
     }),
-  sort: sortQuery('queued', 'reconnects', 'dropped'),
+  sort: sortQuery('queued', 'reconnects', 'dropped', 'last-message', 'messages').meta({
+    description:
+      'Default: name. Other orders return a single page, highest first. `last-message` starts with the oldest, and `messages` counts about the last minute.',
+  }),
 });
 
 export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mqtt/devices', {
-    config: { role: 'viewer', errorCodes: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'conflict'] },
     schema: {
       operationId: 'listMqttDevices',
       summary:
@@ -51,6 +57,8 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
     handler: async ({ principal, query }) => {
       const { devices } = requireMqttAdmin(target, principal, 'describe');
       const { user, address, state, sort = 'name' } = query;
+      if (sort === 'last-message' || sort === 'messages')
+        requireFeature(target.hub, 'device-activity', `the order ${sort}`);
       const denied = new Set((query as { denied?: string[] }).denied);
       const webSocketListeners = new Set(
         target.listeners().flatMap(({ name, protocol }) => (protocol === 'mqtt-ws' ? name : [])),
@@ -120,9 +128,8 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
           atMs: refusal.atMs,
           reason: refusal.reason,
         })),
-        denials: denials
+        denials: newestOfEach(denials)
           .filter((denial) => maySeeDenial(target.hub, principal, denial))
-          .sort((a, b) => b.atMs - a.atMs)
           .slice(0, DENIALS_MAX)
           .map(({ user, operation, kind, name, count, atMs, reason = null }) => ({
             user,
@@ -156,6 +163,18 @@ export async function countWaiting(mqtt: MessagingDirectory, clientId: string): 
   return ((await readDevice(mqtt, clientId)) ?? (await mqtt.sessions.read(clientId)))?.queued ?? 0;
 }
 
+/** Newest first. Several nodes can have a denial, for example that of the connection and one that has loaded it. */
+function newestOfEach(denials: readonly Denial[]): Denial[] {
+  const alike = Map.groupBy(
+    denials.toSorted((a, b) => b.atMs - a.atMs),
+    ({ user, operation, kind, name }) => JSON.stringify([user, operation, kind, name]),
+  );
+  return [...alike.values()].map((each) => ({
+    ...each[0]!,
+    count: Math.max(...each.map(({ count }) => count)),
+  }));
+}
+
 function toOriginItem({ user, address, listener, protocol, nodeId }: DeviceOrigin) {
   return {
     user: user ?? null,
@@ -179,6 +198,7 @@ function toConnectionItem(connection: DeviceConnection) {
 function toDeviceItem(view: DeviceView, { hub }: AdminTarget): DeviceItem {
   const { clientId, connected, persistent, queued, queuedIsEstimate, reconnects, counters, lastRefusal } =
     view;
+  const hasActivity = allowsFeature(hub.cluster, 'device-activity');
   const customer = hub.users.deviceLogins?.customers.of(clientId);
   return {
     clientId,
@@ -189,11 +209,19 @@ function toDeviceItem(view: DeviceView, { hub }: AdminTarget): DeviceItem {
     ...(customer !== undefined && { customer }),
     ...toConnectionItem(view),
     lastSeenMs: view.lastSeenMs ?? null,
+    ...(hasActivity && { lastMessageMs: view.lastMessageMs ?? null, recentMessages: view.recentMessages }),
     ...(view.silentSinceMs !== undefined && { silentSinceMs: view.silentSinceMs }),
     queued,
     queuedIsEstimate,
     reconnects,
-    lastRefusal: lastRefusal === undefined ? null : { atMs: lastRefusal.atMs, reason: lastRefusal.reason },
+    lastRefusal:
+      lastRefusal === undefined
+        ? null
+        : {
+            atMs: lastRefusal.atMs,
+            reason: lastRefusal.reason,
+            ...(hasActivity && lastRefusal.isOtherUser && { otherUser: true }),
+          },
     warnings: [...view.warnings],
     counters,
   };

@@ -34,13 +34,21 @@ const HEADINGS = [
   'ADDRESS',
   'QUEUED',
   'RECONNECTS',
+  'LAST MESSAGE',
   'WARNINGS',
 ];
+/** The values of the orders that no other column shows. */
+const ORDER_COLUMNS: Readonly<Record<string, readonly [string, (device: DeviceItem) => Cell]>> = {
+  dropped: ['DROPPED', ({ counters }) => counters.dropped],
+  messages: ['MESSAGES/MIN', ({ recentMessages }) => recentMessages ?? null],
+};
 const EXAMPLES = `
 Examples:
   polylog devices                            list all devices
   polylog devices --state offline            which are down, since when, and why
   polylog devices --sort reconnects          the least stable first
+  polylog devices --sort last-message        the longest without a message first
+  polylog devices --sort messages            the busiest of the last minute first
   polylog devices add boiler-7               create its login
   polylog devices send boiler-7 stop         send a command, and print its receipt
   polylog devices show boiler-7
@@ -89,6 +97,8 @@ export function addDeviceCommands(cli: CommandLine): Command {
         'queued',
         'reconnects',
         'dropped',
+        'last-message',
+        'messages',
       ]),
     )
     .action(
@@ -102,16 +112,9 @@ export function addDeviceCommands(cli: CommandLine): Command {
                 transient = page.transient ?? 0;
               })
             : await rankedDevices(cli, admin, PATH + queryString({ ...filters, sort, limit: RANKED_MAX }));
-        if (sort === 'dropped')
-          await printItems(
-            io,
-            options,
-            items,
-            [...HEADINGS, 'DROPPED'],
-            (device) => [...deviceCells(device), device.counters.dropped],
-            CUSTOMER_COLUMN,
-          );
-        else await printItems(io, options, items, HEADINGS, deviceCells, CUSTOMER_COLUMN);
+        const [heading, cellOf] = ORDER_COLUMNS[sort] ?? [];
+        const cellsOf = (device: DeviceItem) => deviceCells(device).concat(cellOf ? [cellOf(device)] : []);
+        await printItems(io, options, items, HEADINGS.concat(heading ?? []), cellsOf, CUSTOMER_COLUMN);
         if (
           transient > 0 &&
           options.output === 'table' &&
@@ -211,8 +214,8 @@ async function printMessages(
 
 /** The facts that explain a message that is not in the list. */
 function describeReception(device: DeviceDetail): string {
-  const { connected, persistent, subscriptions, disconnectReason, warnings, lastRefusal } = device;
-  const reason = warnings.includes('refused') ? `refused: ${lastRefusal!.reason}` : disconnectReason;
+  const { connected, persistent, subscriptions, disconnectReason, lastRefusal } = device;
+  const reason = isRefused(device) ? `refused: ${lastRefusal!.reason}` : disconnectReason;
   const absence = device.neverConnected ? 'has never connected' : 'is offline';
   const filters = subscriptions
     .slice(0, FILTERS_SHOWN_MAX)
@@ -245,15 +248,20 @@ function stateCells(device: DeviceItem): readonly Cell[] {
   return ['offline', formatTimestamp(device.disconnectedAtMs)];
 }
 
+function isRefused({ warnings, lastRefusal }: DeviceItem): boolean {
+  return warnings.includes('refused') && !lastRefusal!.otherUser;
+}
+
 function deviceCells(device: DeviceItem): readonly Cell[] {
   return [
     device.clientId,
     ...stateCells(device),
-    device.warnings.includes('refused') ? device.lastRefusal!.reason : device.disconnectReason,
+    isRefused(device) ? device.lastRefusal!.reason : device.disconnectReason,
     device.user,
     device.address,
     formatQueued(device),
     device.reconnects,
+    formatTimestamp(device.lastMessageMs ?? null),
     device.warnings.join(', ') || null,
   ];
 }
@@ -299,8 +307,8 @@ function formatDevice(device: DeviceDetail, columns: number | undefined): string
       ]),
     ),
     section(
-      ['REFUSED AT', 'ADDRESS', 'REASON'],
-      refusals.map(({ atMs, address, reason }) => [formatTimestamp(atMs), address, reason]),
+      ['REFUSED AT', 'USER', 'ADDRESS', 'REASON'],
+      refusals.map(({ atMs, user, address, reason }) => [formatTimestamp(atMs), user, address, reason]),
     ),
     // Not fitted to the terminal, which would cut off the topic.
     denials.length === 0

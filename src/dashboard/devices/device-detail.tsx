@@ -57,7 +57,11 @@ const CONNECTION_COLUMNS: Column<DeviceConnection>[] = [
 const REFUSAL_COLUMNS: Column<Detail['refusals'][number]>[] = [
   { title: 'Time', class: 'device-time', cell: ({ atMs }) => <Time ms={atMs} /> },
   { title: 'Address', class: 'optional muted', cell: formatAddress },
-  { title: 'Reason', class: 'fill wrap', cell: ({ reason }) => reason },
+  {
+    title: 'Reason',
+    class: 'fill wrap',
+    cell: ({ user, reason }) => (user === null ? reason : `User ${user}: ${reason}`),
+  },
 ];
 
 const SUBSCRIPTION_COLUMNS: Column<Detail['subscriptions'][number]>[] = [
@@ -105,7 +109,7 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
             <DeviceDeliveries clientId={clientId} />
             <DeviceMessages clientId={clientId} />
             {device.denials.length > 0 && (
-              <Card title="Denied requests" actions={<span class="muted">Since the node started</span>}>
+              <Card title="Denied requests">
                 <Table rows={device.denials} columns={DENIAL_COLUMNS} />
               </Card>
             )}
@@ -177,6 +181,7 @@ function Details({ device }: { device: Detail }) {
         ['Customer', device.customer],
         ['Added', device.addedAtMs === undefined ? undefined : formatTime(device.addedAtMs)],
         ['Last seen', formatTime(device.lastSeenMs)],
+        ['Last message', formatTime(device.lastMessageMs ?? null)],
         [
           'No reading since',
           device.silentSinceMs === undefined ? undefined : formatTime(device.silentSinceMs),

@@ -1,5 +1,5 @@
 import type { DeviceItem, DeviceList as DevicePage } from '../../admin/mqtt/device-schemas.ts';
-import { formatCount, formatQueued } from '../format/numbers.ts';
+import { formatCount, formatQueued, formatTime } from '../format/numbers.ts';
 import { link, setParams, useParams, withQuery } from '../state/route.ts';
 import { Segmented } from '../ui/controls.tsx';
 import { Badge, Card, PageHeader, Stat } from '../ui/layout.tsx';
@@ -32,6 +32,8 @@ const ORDERS: Record<string, string> = {
   queued: 'Queue',
   reconnects: 'Reconnects',
   dropped: 'Dropped',
+  'last-message': 'Quietest',
+  messages: 'Busiest',
 };
 
 const COLUMNS: Column<DeviceItem>[] = [
@@ -58,6 +60,7 @@ const COLUMNS: Column<DeviceItem>[] = [
   { title: 'Queued', class: 'number device-queue', cell: (device) => formatQueued(device) },
   { title: 'Reconnects', class: 'number optional', cell: ({ reconnects }) => formatCount(reconnects) },
   { title: 'Dropped', class: 'number optional', cell: ({ counters }) => formatCount(counters.dropped) },
+  { title: 'Last message', class: 'number optional', cell: (device) => <LastMessage device={device} /> },
 ];
 
 const CUSTOMER: Column<DeviceItem> = {
@@ -69,6 +72,16 @@ const CUSTOMER: Column<DeviceItem> = {
 function columnsFor(devices: readonly DeviceItem[]): Column<DeviceItem>[] {
   const hasCustomers = devices.some(({ customer }) => customer !== undefined);
   return hasCustomers ? [...COLUMNS.slice(0, 2), CUSTOMER, ...COLUMNS.slice(2)] : COLUMNS;
+}
+
+function LastMessage({ device: { lastMessageMs, recentMessages } }: { device: DeviceItem }) {
+  if (typeof lastMessageMs !== 'number') return <>–</>;
+  return (
+    <>
+      <div title={formatTime(lastMessageMs)}>{formatSpan(Date.now() - lastMessageMs)} ago</div>
+      {Boolean(recentMessages) && <div class="muted">{formatCount(recentMessages)}/min</div>}
+    </>
+  );
 }
 
 function State({ device }: { device: DeviceItem }) {

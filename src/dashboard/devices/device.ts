@@ -65,7 +65,8 @@ export function formatReason({
 
 /** Why the device is offline; empty if it is connected. */
 export function formatCause(device: DeviceItem): string {
-  return device.warnings.includes('refused') ? device.lastRefusal!.reason : formatReason(device);
+  const isRefused = device.warnings.includes('refused') && !device.lastRefusal!.otherUser;
+  return isRefused ? device.lastRefusal!.reason : formatReason(device);
 }
 
 export function formatAddress({ address, nodeId }: Pick<DeviceConnection, 'address' | 'nodeId'>): string {

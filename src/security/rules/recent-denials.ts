@@ -5,9 +5,11 @@ import { extendPrincipal } from '../../../protocols/access/principals.ts';
 import { isBridgeStateTopic } from '../../../protocols/mapping/bridge-names.ts';
 import type {
   AccessDecision,
+  ClientDenials,
   Clock,
   Denial,
   DenialDetails,
+  DenialLog,
   Operation,
   Principal,
   RuleAdmin,
@@ -17,6 +19,8 @@ import type {
 const CLIENTS_MAX = 5000;
 const CLIENTS_PER_USER_MAX = 500;
 const DENIALS_PER_CLIENT_MAX = 4;
+/** A request that is denied again and again is stored only this often. */
+const REPORT_PERIOD_MS = 5 * 60_000;
 
 interface Entry extends Pick<Denial, 'operation' | 'kind' | 'name'> {
   count: number;
@@ -28,15 +32,16 @@ interface Entry extends Pick<Denial, 'operation' | 'kind' | 'name'> {
   reason: string | undefined;
 }
 
-interface Client {
-  /** Without the rules from a login service, which can be large. */
-  readonly principal: Principal;
-  readonly hasLoginRules: boolean;
+interface Client extends Omit<ClientDenials, 'requests'> {
   /** Oldest first. */
   readonly entries: Entry[];
+  /** The period of the last call of the listener, and the calls in it. */
+  reportPeriod: number;
+  reportCount: number;
+  isReported: boolean;
 }
 
-export class RecentDenials {
+export class RecentDenials implements DenialLog {
   /** The denied publishes, subscriptions, wills and client IDs of MQTT clients, unless they were expected. */
   mqttCount = 0;
   readonly #clock: Clock;
@@ -44,6 +49,7 @@ export class RecentDenials {
   /** Both collections are in order of the last denial. */
   readonly #clients = new Set<Client>();
   readonly #byUser = new Map<string, Map<string | undefined, Client>>();
+  #listener: Parameters<DenialLog['follow']>[0] | undefined;
 
   constructor(clock: Clock, explain: RuleAdmin['explain']) {
     this.#clock = clock;
@@ -59,7 +65,8 @@ export class RecentDenials {
   ): void {
     if (!isTracked(principal, operation, kind, fullName)) return;
     if (principal.clientId !== undefined && !isExpected) this.mqttCount++;
-    const { entries } = this.#touch(principal);
+    const client = this.#touch(principal);
+    const { entries } = client;
     const name = truncate(fullName);
     const index = entries.findIndex(
       (entry) => entry.name === name && entry.operation === operation && entry.kind === kind,
@@ -78,15 +85,46 @@ export class RecentDenials {
             reason: undefined,
           }
         : entries.splice(index, 1)[0]!;
+    const isNew = index < 0 || (hasPayload && !entry.hasPayload);
     entry.count++;
     entry.hasPayload ||= hasPayload;
     entry.isExpected = isExpected;
     entry.atMs = this.#clock.now();
-    if (entries.push(entry) <= DENIALS_PER_CLIENT_MAX) return;
-    // A subscription is denied only once, so neither a stream of denied publishes nor expected denials may displace it.
-    const oldestAlike = entries.findIndex((other) => other !== entry && other.operation === operation);
-    const oldestExpected = entries.findIndex((other) => other.isExpected);
-    entries.splice(oldestExpected >= 0 ? oldestExpected : Math.max(0, oldestAlike), 1);
+    if (entries.push(entry) > DENIALS_PER_CLIENT_MAX) {
+      // A subscription is denied only once, so neither a stream of denied publishes nor expected denials may displace it.
+      const oldestAlike = entries.findIndex((other) => other !== entry && other.operation === operation);
+      const oldestExpected = entries.findIndex((other) => other.isExpected);
+      entries.splice(oldestExpected >= 0 ? oldestExpected : Math.max(0, oldestAlike), 1);
+    }
+    // A denied client ID refuses the connection, and is stored as that refusal.
+    if (kind === 'client-id') return;
+    const period = Math.floor(entry.atMs / REPORT_PERIOD_MS);
+    if (period !== client.reportPeriod) Object.assign(client, { reportPeriod: period, reportCount: 0 });
+    client.isReported = false;
+    if (client.reportCount < (isNew ? DENIALS_PER_CLIENT_MAX : 1)) this.#report(client);
+  }
+
+  follow(listener: (clientId: string, denials: ClientDenials) => void): () => void {
+    this.#listener = listener;
+    return () => {
+      for (const client of this.#clients) if (!client.isReported) this.#report(client);
+      this.#listener = undefined;
+    };
+  }
+
+  restore({ principal, hasLoginRules, requests }: ClientDenials): void {
+    if (this.#byUser.get(principal.name)?.has(principal.clientId)) return;
+    const entries = requests.map((request) => ({ ...request, version: 0, reason: undefined }));
+    Object.assign(this.#touch(principal), { hasLoginRules, entries });
+  }
+
+  #report(client: Client): void {
+    const { principal, hasLoginRules, entries } = client;
+    client.reportCount++;
+    client.isReported = true;
+    const requests = entries.map(({ version: _version, reason: _reason, ...request }) => request);
+    if (principal.clientId !== undefined)
+      this.#listener?.(principal.clientId, { principal, hasLoginRules, requests });
   }
 
   /** Newest client first. Each denial is explained once for each `version` of the rules. */
@@ -154,6 +192,9 @@ function newClient({ loginRules, ...principal }: Principal, clientId: string | u
     principal: extendPrincipal(principal, clientId === undefined ? {} : { clientId: copyOf(clientId) }),
     hasLoginRules: loginRules !== undefined,
     entries: [],
+    reportPeriod: 0,
+    reportCount: 0,
+    isReported: true,
   };
 }
 

@@ -66,6 +66,7 @@ export async function openRules(
       remove: (actor, ids) => store.remove(actor, ids),
       explain: decide,
       denials: (clientId) => recent.list(access.version, clientId),
+      denialLog: recent,
     },
     prepare: (next) => () => {
       mqtt = next.mqtt;

@@ -4,6 +4,7 @@ import { ANONYMOUS } from '../../../access/principals.ts';
 import type { DeviceConnection, DisconnectReason, LastPublished, Principal } from '../../../port/index.ts';
 import { MqttError } from '../../errors.ts';
 import { REASON } from '../../reason-codes.ts';
+import { type MessageCounts, sumOfMessages } from '../../sessions/live/message-counts.ts';
 import type { Session } from '../../sessions/live/session.ts';
 import { detached } from '../../wire/limits/strings.ts';
 import type { Version } from '../../wire/packets/publish.ts';
@@ -26,6 +27,8 @@ export interface Activity {
   readonly delivered: number;
   readonly dropped: number;
   readonly lastPublished: LastPublished | undefined;
+  /** Absent after a crash, and from a node of release 0.12.0. */
+  readonly messages?: MessageCounts | undefined;
 }
 
 export interface Departure extends Cause {
@@ -48,7 +51,7 @@ export function activityOf(session: Session, lastSeenMs: number): Activity {
     offset: last.logEndOffset,
     mqttTopic: mqttTopic.length <= TEXT_LENGTH_MAX ? mqttTopic || undefined : undefined,
   };
-  return { lastSeenMs, published, delivered, dropped, lastPublished };
+  return { lastSeenMs, published, delivered, dropped, lastPublished, messages: sumOfMessages(session) };
 }
 
 const REASON_BY_CODE: ReadonlyMap<number, DisconnectReason> = new Map([

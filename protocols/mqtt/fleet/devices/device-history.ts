@@ -1,7 +1,7 @@
 // The records of connected and recently seen devices. In a cluster, a node has those of the client IDs that it
 // coordinates. Offline devices share a memory limit; when it is full, the users above an equal share lose their oldest.
 import { ageMs } from '../../../../storage/base/wall-time.ts';
-import type { Clock, DeviceRefusal } from '../../../port/index.ts';
+import type { ClientDenials, Clock, DeviceRefusal } from '../../../port/index.ts';
 import type { DeviceState } from '../../sessions/state-records/device-state.ts';
 import { isAssignedClientId } from '../../wire/packets/assigned-client-id.ts';
 import type { Arrival, Departure } from './departure.ts';
@@ -60,6 +60,10 @@ export class DeviceHistory {
   refused(clientId: string, refusal: DeviceRefusal, partition = 0): void {
     const isRepeat = this.#change(clientId, partition, (record) => record.refuse(refusal));
     this.onRefused?.(clientId, partition, isRepeat);
+  }
+
+  denied(clientId: string, denials: ClientDenials): void {
+    if (this.#records.has(clientId)) this.#change(clientId, 0, (record) => record.deny(denials));
   }
 
   restore(clientId: string, state: DeviceState, partition: number): void {

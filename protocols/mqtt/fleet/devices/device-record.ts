@@ -2,17 +2,26 @@
 
 import { NO_ITEMS, sharedIfEmpty } from '../../../../storage/base/empty.ts';
 import type {
+  ClientDenials,
   DeviceConnection,
   DeviceRefusal,
   DeviceWarning,
   DisconnectReason,
   LastPublished,
 } from '../../../port/index.ts';
+import {
+  lastMessageMs,
+  type MessageCounts,
+  NO_MESSAGES,
+  secondOf,
+  sumOfMessages,
+} from '../../sessions/live/message-counts.ts';
 import type { DeviceState } from '../../sessions/state-records/device-state.ts';
 import type { Arrival, Departure } from './departure.ts';
 
 const CONNECTIONS_MAX = 5;
 const REFUSALS_MAX = 3;
+const DENIALS_MAX = 4;
 /** A warning needs this many lost connections, or takeovers, within the window. */
 const WARNING_WINDOW_MS = 5 * 60_000;
 const FLAPPING_LOSSES = 3;
@@ -29,7 +38,7 @@ const NO_CONNECTION = toConnection({} as Arrival, undefined, { reason: 'unknown'
 /** A device that is refused again and again for one reason is stored only this often. */
 const REFUSAL_PERIOD_MS = 5 * 60_000;
 
-export class DeviceRecord {
+export class DeviceRecord implements MessageCounts {
   /** The state partition of the client ID; 0 on a single node. */
   readonly partition: number;
   /** Only this connection can be open. */
@@ -41,10 +50,15 @@ export class DeviceRecord {
   published = 0;
   delivered = 0;
   dropped = 0;
+  lastMessageSecond = 0;
+  minuteMessages = 0;
+  previousMinuteMessages = 0;
   /** The start of `published` and `delivered`. */
   countedSinceMs: number | undefined;
   lastSeenMs: number | undefined;
   lastPublished: LastPublished | undefined;
+  /** Only for storage. The access rules of the nodes have the current ones. */
+  denials: ClientDenials | undefined;
   /** Newest first. */
   #earlier: readonly DeviceConnection[] = NO_ITEMS;
   /** Counts per bucket, newest first. */
@@ -65,6 +79,15 @@ export class DeviceRecord {
     return last !== undefined && last.disconnectReason === undefined;
   }
 
+  /** The refusal that keeps the device offline, or else the newest. */
+  get lastRefusal(): DeviceRefusal | undefined {
+    const offlineSinceMs = this.lastConnection?.disconnectedAtMs ?? 0;
+    return (
+      this.refusals.find(({ isOtherUser, atMs }) => !isOtherUser && atMs >= offlineSinceMs) ??
+      this.refusals[0]
+    );
+  }
+
   /** The part that is stored. Earlier connections are left out if they are all normal, and from one address. */
   get state(): DeviceState {
     const { connections, connectCount, refusalCount, published, delivered, dropped } = this;
@@ -83,6 +106,8 @@ export class DeviceRecord {
       lastSeenMs: this.lastSeenMs,
       lastPublished: this.lastPublished,
       countedSinceMs: this.countedSinceMs,
+      lastMessageMs: lastMessageMs(this),
+      denials: this.denials,
     };
   }
 
@@ -100,6 +125,8 @@ export class DeviceRecord {
     const { lastSeenMs, lastPublished, countedSinceMs } = state;
     Object.assign(this, { published, delivered, dropped, lastSeenMs, lastPublished, countedSinceMs });
     this.connectCount = connects;
+    this.lastMessageSecond = state.lastMessageMs === undefined ? 0 : secondOf(state.lastMessageMs);
+    this.denials = state.denials;
     if (connects > 0) {
       this.lastConnection = copyConnection(connection);
       this.#earlier = sharedIfEmpty(earlier.map(copyConnection));
@@ -122,6 +149,8 @@ export class DeviceRecord {
       bytes += EVENT_BYTES + 2 * (user.length + disconnectDetail.length);
     for (const { user = '', reason } of this.refusals)
       bytes += EVENT_BYTES + 2 * (user.length + reason.length);
+    if (this.denials !== undefined) bytes += RECORD_BYTES;
+    for (const { name } of this.denials?.requests ?? NO_ITEMS) bytes += EVENT_BYTES + 2 * name.length;
     return bytes;
   }
 
@@ -140,6 +169,8 @@ export class DeviceRecord {
       // The counts of this connection were lost with its process, so the totals would cover no known period.
       Object.assign(this, { published: 0, delivered: 0, countedSinceMs: nowMs });
     }
+    // Without this connection's messages, an earlier one would pass for the last.
+    Object.assign(this, activity?.messages ? sumOfMessages(this, activity.messages) : NO_MESSAGES);
     if (activity === undefined) return;
     this.published += activity.published;
     this.delivered += activity.delivered;
@@ -151,12 +182,27 @@ export class DeviceRecord {
   refuse(refusal: DeviceRefusal): boolean {
     const [previous] = this.refusals;
     this.refusalCount++;
-    this.refusals = this.refusals.slice(0, REFUSALS_MAX - 1).toSpliced(0, 0, refusal);
+    const kept = this.refusals.slice(0, REFUSALS_MAX - 1);
+    // Other users' attempts must not displace the reason for which the device is refused.
+    const cause = this.lastRefusal;
+    if (refusal.isOtherUser && cause !== undefined && !kept.includes(cause)) kept.splice(-1, 1, cause);
+    this.refusals = kept.toSpliced(0, 0, refusal);
     return (
       previous?.reason === refusal.reason &&
+      previous.isOtherUser === refusal.isOtherUser &&
       previous.atMs >= (this.lastConnection?.disconnectedAtMs ?? 0) &&
       Math.floor(previous.atMs / REFUSAL_PERIOD_MS) === Math.floor(refusal.atMs / REFUSAL_PERIOD_MS)
     );
+  }
+
+  /** Keeps the earlier requests of the same user, which another node may have denied. */
+  deny(denials: ClientDenials): void {
+    const { principal, requests } = denials;
+    const earlier = this.denials?.principal.name === principal.name ? this.denials.requests : NO_ITEMS;
+    const others = earlier.filter((old) =>
+      requests.every(({ name, operation }) => name !== old.name || operation !== old.operation),
+    );
+    this.denials = { ...denials, requests: [...others, ...requests].slice(-DENIALS_MAX) };
   }
 
   reconnects(nowMs: number): number {

@@ -1,7 +1,7 @@
 // Records the connections of devices, in the history and as client events. The sessions report them: on a single node
 // directly, and in a cluster on the client ID's coordinator, which sees them in order whichever node has the socket.
 
-import type { DisconnectReason, Hub, MetricSink } from '../../../port/index.ts';
+import type { ClientDenials, DeviceRefusal, DisconnectReason, Hub, MetricSink } from '../../../port/index.ts';
 import type { MqttOptions } from '../../options.ts';
 import { type ClientEvent, isConnectedEvent, isSameConnection } from '../../sessions/events/event-record.ts';
 import { EventTopic } from '../../sessions/events/event-topic.ts';
@@ -22,8 +22,8 @@ type DeviceOptions = Pick<MqttOptions, 'deviceHistoryBytesMax' | 'deviceRetentio
 
 const DROPPED_METHOD = 'mqtt.devices.dropped';
 const DROPPED_TIMEOUT_MS = 1000;
-/** Only a CONNECT that fails leaves its count behind. */
-const EARLY_DROPS_MAX = 1024;
+/** Only a CONNECT that fails leaves its entry behind. */
+const EARLY_ENTRIES_MAX = 1024;
 type Dropped = readonly [clientId: string, count: number];
 
 export class Devices {
@@ -35,6 +35,8 @@ export class Devices {
   readonly #stores = new Map<number, DeviceStore>();
   /** The counts of {@link noteDroppedAtConnect} that wait for their records, oldest first. */
   readonly #earlyDrops = new Map<string, number>();
+  /** Likewise, the denied wills. */
+  readonly #earlyDenials = new Map<string, ClientDenials>();
   readonly #options: DeviceOptions;
   readonly #stopListening: (() => void) | undefined;
   #topicName: string | undefined;
@@ -105,6 +107,7 @@ export class Devices {
     for (const [clientId, state] of this.#decodeStates(records, store)) {
       const current = open.get(clientId);
       history.restore(clientId, state, partition);
+      if (state.denials !== undefined) this.#hub.rules.denialLog?.restore(state.denials);
       if (!isConnectedEvent(state.connection)) continue;
       if (current !== undefined && isSameConnection(current, state.connection)) unstored.delete(clientId);
       else {
@@ -146,6 +149,8 @@ export class Devices {
     this.history.connected(clientId, arrival, partition);
     this.noteDropped(clientId, this.#earlyDrops.get(clientId) ?? 0);
     this.#earlyDrops.delete(clientId);
+    const denials = this.#earlyDenials.get(clientId);
+    if (this.#earlyDenials.delete(clientId)) this.history.denied(clientId, denials!);
     this.#announce(clientId);
     this.#stores.get(partition)?.noteChanged(clientId);
   }
@@ -187,11 +192,34 @@ export class Devices {
   /** Like {@link noteDropped}, during a CONNECT. A device has no record before its first connection. */
   noteDroppedAtConnect(clientId: string, count: number): void {
     if (count === 0 || this.history.records.has(clientId)) this.noteDropped(clientId, count);
+    else setEarly(this.#earlyDrops, clientId, count);
+  }
+
+  denied(clientId: string, denials: ClientDenials): void {
+    const record = this.history.records.get(clientId);
+    if (record === undefined) setEarly(this.#earlyDenials, clientId, denials);
     else {
-      if (this.#earlyDrops.size >= EARLY_DROPS_MAX)
-        this.#earlyDrops.delete(this.#earlyDrops.keys().next().value!);
-      this.#earlyDrops.set(clientId, count);
+      this.history.denied(clientId, denials);
+      this.#stores.get(record.partition)?.noteChanged(clientId);
     }
+  }
+
+  /** @param claimedUser the user name of the CONNECT. It is never stored, because a wrong one can be a password. */
+  refused(clientId: string, refusal: DeviceRefusal, claimedUser: string | undefined, partition = 0): void {
+    const isOtherUser = this.#isOtherUser(clientId, refusal.user, claimedUser);
+    this.history.refused(clientId, isOtherUser ? { ...refusal, isOtherUser } : refusal, partition);
+  }
+
+  #isOtherUser(clientId: string, verified: string | undefined, claimed: string | undefined): boolean {
+    const { users } = this.#hub;
+    const user = verified ?? claimed;
+    const isAdded = users.devices.added.has(clientId);
+    if (!user || (isAdded && user === clientId)) return false;
+    const owner = this.history.records.get(clientId)?.lastConnection?.user;
+    // A device that has never connected may have a mistyped name.
+    if (owner === undefined) return isAdded && verified !== undefined;
+    // The name that accompanies a token or a request to the login service need not be the user's.
+    return user !== owner && (verified !== undefined || users.get(owner) !== undefined);
   }
 
   /** Like {@link noteDropped}, on the node of a closed connection, which need not be the coordinator. */
@@ -242,4 +270,9 @@ export class Devices {
     if (this.#topicName !== undefined)
       this.#events.get(record.partition)?.add(clientId, record.lastConnection!);
   }
+}
+
+function setEarly<Value>(entries: Map<string, Value>, clientId: string, value: Value): void {
+  if (entries.size >= EARLY_ENTRIES_MAX) entries.delete(entries.keys().next().value!);
+  entries.set(clientId, value);
 }

@@ -70,9 +70,10 @@ export function handleConnect(
 ): undefined | Promise<void> {
   const progress: ConnectProgress = { version: undefined, packetBytesMax: Number.MAX_SAFE_INTEGER };
   let clientId = '';
+  let claimedUser: string | undefined;
   const reject = (error: unknown): Promise<void> | undefined => {
     if (!(error instanceof MqttError)) throw error;
-    recordRefusal(client, clientId, progress, error);
+    recordRefusal(client, clientId, claimedUser, progress, error);
     const isSilent = isTemporary(error) && client.authentication.principal?.inProcess !== true;
     const close = () =>
       void client.reject(isSilent ? undefined : encodeRejection(error, progress), error.message);
@@ -84,6 +85,7 @@ export function handleConnect(
   try {
     const packet = readConnect(bytes, start, end, progress);
     clientId = packet.clientId;
+    claimedUser = packet.userName;
     if (!hasValidFlags(firstByte, packet.version))
       throw malformed('Invalid fixed header flags in CONNECT [MQTT-2.1.3-1]');
     checkPacket(client, packet);
@@ -101,6 +103,7 @@ export function handleConnect(
 function recordRefusal(
   client: Client,
   clientId: string,
+  claimedUser: string | undefined,
   { version }: ConnectProgress,
   error: MqttError,
 ): void {
@@ -112,7 +115,7 @@ function recordRefusal(
   if (customer === undefined && hub.access.enforced && isQualified(clientId)) return;
   // Only the device's history names the removal. The CONNACK reports invalid credentials.
   const isRemoved = error.code === 'authentication' && hub.users.devices.removed.has(clientId);
-  directory.refused(customer === undefined ? clientId : qualify(customer, clientId), {
+  const refusal = {
     atMs: hub.clock.now(),
     reason: isRemoved ? 'The device was removed' : shortened(error.message),
     user: userOf(principal),
@@ -120,7 +123,9 @@ function recordRefusal(
     listener: client.listener,
     protocol: version && VERSION_NAMES[version],
     nodeId: undefined,
-  });
+  };
+  const deviceId = customer === undefined ? clientId : qualify(customer, clientId);
+  directory.refused(deviceId, refusal, claimedUser && shortened(claimedUser));
 }
 
 /**

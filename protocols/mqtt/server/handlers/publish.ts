@@ -17,6 +17,7 @@ import { MqttError, protocolError } from '../../errors.ts';
 import type { HookPublish } from '../../hooks.ts';
 import { REASON } from '../../reason-codes.ts';
 import { rememberTopic } from '../../sessions/live/last-topic.ts';
+import { addMessages, secondOf } from '../../sessions/live/message-counts.ts';
 import { Publish } from '../../sessions/publish/publish.ts';
 import type { PublishRejection, Route } from '../../sessions/publish/routes.ts';
 import { chosenTimestamp, statedTimestamp } from '../../sessions/publish/timestamp.ts';
@@ -181,6 +182,7 @@ function countAppend({ context, session }: ConnectedClient, publish: Publish, pa
   context.counters.publishesReceived++;
   context.counters.publishBytesReceived += publish.payloadEnd - publish.payloadStart;
   session.published++;
+  addMessages(session, secondOf(publish.receivedAtMs), 1);
 }
 
 /** The packet has been charged. The record also has the client ID, and a topic that an alias may have stood for. */

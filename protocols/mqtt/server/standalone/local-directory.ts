@@ -1,20 +1,21 @@
 // The device directory of a single node.
-import type { Denial, DeviceDetail, DeviceRefusal } from '../../../port/index.ts';
-import type { DeviceHistory } from '../../fleet/devices/device-history.ts';
+import type { ClientDenials, Denial, DeviceDetail, DeviceRefusal } from '../../../port/index.ts';
+import type { Devices } from '../../fleet/devices/devices.ts';
 import type {
   DeviceDirectory,
   LiveDevice,
+  LiveMessages,
   LiveQuery,
   LocalDevices,
   NodeDeliveries,
 } from '../../fleet/devices/directory.ts';
 
 export class LocalDirectory implements DeviceDirectory {
-  readonly #history: DeviceHistory;
+  readonly #devices: Devices;
   #local!: LocalDevices;
 
-  constructor(history: DeviceHistory) {
-    this.#history = history;
+  constructor(devices: Devices) {
+    this.#devices = devices;
   }
 
   serve(local: LocalDevices): void {
@@ -23,6 +24,10 @@ export class LocalDirectory implements DeviceDirectory {
 
   live(query: LiveQuery): Promise<LiveDevice[]> {
     return this.#local.live(query);
+  }
+
+  async messages(clientIds: readonly string[]): Promise<LiveMessages[]> {
+    return this.#local.messages(clientIds);
   }
 
   read(clientId: string): Promise<DeviceDetail | undefined> {
@@ -37,8 +42,12 @@ export class LocalDirectory implements DeviceDirectory {
     return this.#local.denials(clientId);
   }
 
-  refused(clientId: string, refusal: DeviceRefusal): void {
-    this.#history.refused(clientId, refusal);
+  refused(clientId: string, refusal: DeviceRefusal, claimedUser: string | undefined): void {
+    this.#devices.refused(clientId, refusal, claimedUser);
+  }
+
+  denied(clientId: string, denials: ClientDenials): void {
+    this.#devices.denied(clientId, denials);
   }
 
   close(): void {}

@@ -187,6 +187,10 @@ export class Session implements Recipient {
   /** Messages from and to the client on this connection. At QoS 1 and 2, only an acknowledged one is delivered. */
   published = 0;
   delivered = 0;
+  // See message-counts.ts for these three.
+  lastMessageSecond = 0;
+  minuteMessages = 0;
+  previousMinuteMessages = 0;
   /** From the resumption of the session until its first PINGREQ. */
   isJustResumed = false;
   /** The ends of the replays that have unsent or unacknowledged messages. Only a persistent session has them. */

@@ -4,6 +4,7 @@
 //   value: version = 1; the state as JSON
 import type {
   AppendRejected,
+  ClientDenials,
   DeviceConnection,
   DeviceCounters,
   DeviceRefusal,
@@ -25,6 +26,8 @@ export interface DeviceState extends Omit<DeviceCounters, 'refusals'> {
   readonly countedSinceMs?: number | undefined;
   readonly lastSeenMs: number | undefined;
   readonly lastPublished: LastPublished | undefined;
+  readonly lastMessageMs?: number | undefined;
+  readonly denials?: ClientDenials | undefined;
 }
 
 export interface DeviceStateRecords {

@@ -1,5 +1,6 @@
 // The device directory of a cluster. A device's history is on its coordinator, and its live state on its connection's node.
 import type {
+  ClientDenials,
   Denial,
   DeviceDetail,
   DeviceRefusal,
@@ -8,27 +9,31 @@ import type {
   StateTable,
   Timer,
 } from '../../../../port/index.ts';
-import type { DeviceHistory } from '../../../fleet/devices/device-history.ts';
+import type { Devices } from '../../../fleet/devices/devices.ts';
 import type {
   DeviceDirectory,
   LiveDevice,
+  LiveMessages,
   LiveQuery,
   LocalDevices,
   NodeDeliveries,
 } from '../../../fleet/devices/directory.ts';
 
 const LIVE_METHOD = 'mqtt.devices.live';
+const MESSAGES_METHOD = 'mqtt.devices.messages';
 const READ_METHOD = 'mqtt.devices.read';
 const DELIVERIES_METHOD = 'mqtt.devices.deliveries';
 const DENIALS_METHOD = 'mqtt.devices.denials';
 const REFUSED_METHOD = 'mqtt.devices.refused';
+const DENIED_METHOD = 'mqtt.devices.denied';
 const LIVE_TIMEOUT_MS = 1000;
 const READ_TIMEOUT_MS = 5000;
-/** Refusals are sent in batches. Those beyond the limit of one interval are only logged. */
-const REFUSAL_INTERVAL_MS = 200;
-const REFUSALS_MAX = 1000;
+/** Refusals and denials are sent in batches. Those beyond the limit of one interval are only logged. */
+const REPORT_INTERVAL_MS = 200;
+const REPORTS_MAX = 1000;
 
-type Refusals = (readonly [clientId: string, refusal: DeviceRefusal])[];
+type RefusalReport = [clientId: string, refusal: DeviceRefusal, claimedUser: string | undefined];
+type DenialReport = [clientId: string, denials: ClientDenials];
 type ReadReply =
   { readonly device: DeviceDetail | undefined; readonly error?: undefined } | { error: string };
 
@@ -36,16 +41,17 @@ export class ClusterDirectory implements DeviceDirectory {
   readonly #hub: Hub;
   readonly #multiNode: MultiNode;
   readonly #table: StateTable;
-  readonly #history: DeviceHistory;
+  readonly #devices: Devices;
   readonly #stopListening: (() => void)[] = [];
-  readonly #refusals: Refusals = [];
-  #refusalTimer: Timer | undefined;
+  /** By method. */
+  readonly #reports = new Map<string, (RefusalReport | DenialReport)[]>();
+  #reportTimer: Timer | undefined;
 
-  constructor(hub: Hub, multiNode: MultiNode, table: StateTable, history: DeviceHistory) {
+  constructor(hub: Hub, multiNode: MultiNode, table: StateTable, devices: Devices) {
     this.#hub = hub;
     this.#multiNode = multiNode;
     this.#table = table;
-    this.#history = history;
+    this.#devices = devices;
   }
 
   serve(local: LocalDevices): void {
@@ -60,33 +66,34 @@ export class ClusterDirectory implements DeviceDirectory {
     };
     this.#stopListening.push(
       peers.handle(LIVE_METHOD, (query: LiveQuery) => local.live(query)),
+      peers.handle(MESSAGES_METHOD, (clientIds: string[]) => local.messages(clientIds)),
       peers.handle(READ_METHOD, read),
       peers.handle(DELIVERIES_METHOD, (clientId: string) => local.deliveries(clientId)),
       peers.handle(DENIALS_METHOD, (clientId: string) => local.denials(clientId)),
-      peers.handle(REFUSED_METHOD, (refusals: Refusals) => {
-        for (const [clientId, refusal] of refusals)
+      peers.handle(REFUSED_METHOD, (reports: RefusalReport[]) => {
+        for (const [clientId, refusal, claimedUser] of reports)
           if (this.#coordinates(clientId))
-            this.#history.refused(clientId, refusal, this.#table.partitionOf(clientId));
+            this.#devices.refused(clientId, refusal, claimedUser, this.#table.partitionOf(clientId));
+        return true;
+      }),
+      peers.handle(DENIED_METHOD, (reports: DenialReport[]) => {
+        for (const report of reports) if (this.#coordinates(report[0])) this.#devices.denied(...report);
         return true;
       }),
     );
   }
 
-  async live(query: LiveQuery): Promise<LiveDevice[]> {
-    const nodeIds = this.#hub.cluster.nodes().map(({ nodeId }) => nodeId);
-    const replies = nodeIds.map(async (nodeId) => {
-      const request = this.#partOf(query, nodeId);
-      if (request === undefined) return [];
-      const { peers } = this.#multiNode;
-      const result = await peers.request<LiveQuery, LiveDevice[]>(
-        nodeId,
-        LIVE_METHOD,
-        request,
-        LIVE_TIMEOUT_MS,
-      );
-      return result.failed === undefined ? result.reply : [];
-    });
-    return (await Promise.all(replies)).flat();
+  live(query: LiveQuery): Promise<LiveDevice[]> {
+    if ('top' in query) return this.#gather(LIVE_METHOD, () => query);
+    const byNode = this.#byConnectedNode(query.clientIds);
+    return this.#gather(LIVE_METHOD, (nodeId) =>
+      byNode.has(nodeId) ? { ...query, clientIds: byNode.get(nodeId) } : undefined,
+    );
+  }
+
+  messages(clientIds: readonly string[]): Promise<LiveMessages[]> {
+    const byNode = this.#byConnectedNode(clientIds);
+    return this.#gather(MESSAGES_METHOD, (nodeId) => byNode.get(nodeId));
   }
 
   async read(clientId: string): Promise<DeviceDetail | undefined> {
@@ -118,22 +125,20 @@ export class ClusterDirectory implements DeviceDirectory {
     return Promise.all(replies);
   }
 
-  async denials(clientId: string): Promise<Denial[]> {
-    const { peers } = this.#multiNode;
-    const replies = this.#hub.cluster.nodes().map(async ({ nodeId }) => {
-      const result = await peers.request<string, Denial[]>(nodeId, DENIALS_METHOD, clientId, LIVE_TIMEOUT_MS);
-      return result.failed === undefined ? result.reply : [];
-    });
-    return (await Promise.all(replies)).flat();
+  denials(clientId: string): Promise<Denial[]> {
+    return this.#gather(DENIALS_METHOD, () => clientId);
   }
 
-  refused(clientId: string, refusal: DeviceRefusal): void {
-    if (this.#refusals.length < REFUSALS_MAX) this.#refusals.push([clientId, refusal]);
-    this.#refusalTimer ??= this.#hub.clock.setTimer(REFUSAL_INTERVAL_MS, () => this.#sendRefusals());
+  refused(...report: RefusalReport): void {
+    this.#report(REFUSED_METHOD, report);
+  }
+
+  denied(...report: DenialReport): void {
+    this.#report(DENIED_METHOD, report);
   }
 
   close(): void {
-    this.#refusalTimer?.cancel();
+    this.#sendReports();
     for (const stop of this.#stopListening.splice(0)) stop();
   }
 
@@ -141,21 +146,42 @@ export class ClusterDirectory implements DeviceDirectory {
     return this.#table.stateOf(this.#table.partitionOf(clientId)) === 'serving';
   }
 
-  /** Returns the query for one node, or undefined if it has none of the connections. */
-  #partOf(query: LiveQuery, nodeId: number): LiveQuery | undefined {
-    if ('top' in query) return query;
-    const { records } = this.#history;
-    const clientIds = query.clientIds.filter((id) => records.get(id)?.lastConnection?.nodeId === nodeId);
-    return clientIds.length === 0 ? undefined : { ...query, clientIds };
+  #byConnectedNode(clientIds: readonly string[]): Map<number | undefined, string[]> {
+    const { records } = this.#devices.history;
+    return Map.groupBy(clientIds, (clientId) => records.get(clientId)?.lastConnection?.nodeId);
   }
 
-  #sendRefusals(): void {
-    this.#refusalTimer = undefined;
+  /** Asks the nodes that have a request, and leaves out those that do not answer. */
+  async #gather<Item>(method: string, requestOf: (nodeId: number) => unknown): Promise<Item[]> {
+    const replies = this.#hub.cluster.nodes().map(async ({ nodeId }) => {
+      const request = requestOf(nodeId);
+      if (request === undefined) return [];
+      const result = await this.#multiNode.peers.request<unknown, Item[]>(
+        nodeId,
+        method,
+        request,
+        LIVE_TIMEOUT_MS,
+      );
+      return result.failed === undefined ? result.reply : [];
+    });
+    return (await Promise.all(replies)).flat() as Item[];
+  }
+
+  #report(method: string, report: RefusalReport | DenialReport): void {
+    const reports = this.#reports.getOrInsert(method, []);
+    if (reports.length < REPORTS_MAX) reports.push(report);
+    this.#reportTimer ??= this.#hub.clock.setTimer(REPORT_INTERVAL_MS, () => this.#sendReports());
+  }
+
+  #sendReports(): void {
+    this.#reportTimer?.cancel();
+    this.#reportTimer = undefined;
     const { cluster } = this.#hub;
-    const refusals = this.#refusals.splice(0);
-    for (const { nodeId } of cluster.nodes()) {
-      const own = refusals.filter(([clientId]) => cluster.coordinatorOf('session', clientId) === nodeId);
-      if (own.length > 0) void this.#multiNode.peers.request(nodeId, REFUSED_METHOD, own, LIVE_TIMEOUT_MS);
+    for (const [method, reports] of this.#reports) {
+      const byNode = Map.groupBy(reports.splice(0), ([clientId]) =>
+        cluster.coordinatorOf('session', clientId),
+      );
+      void this.#gather(method, (nodeId) => byNode.get(nodeId));
     }
   }
 }
