@@ -8,7 +8,9 @@ import { editConfig, startFleet } from './harness/released-fleet.ts';
 const RELEASE_0_12_0 = 'd9077a55';
 const NAMES = Array.from({ length: 6 }, (_, index) => `truck-${index}`);
 
-test('finds silent devices after the upgrade, and keeps them through kill -9', { timeout: 900_000 }, async () => {
+test('finds silent devices after the upgrade, and keeps them through kill -9', {
+  timeout: 900_000,
+}, async () => {
   const released = await releasedProgram(RELEASE_0_12_0);
   const { site, add, connect, polylog } = await startFleet(released, 3);
   const { hubs } = site;
@@ -17,7 +19,8 @@ test('finds silent devices after the upgrade, and keeps them through kill -9', {
   async function report(): Promise<void> {
     for (const name of NAMES) {
       const { client } = await connect(name);
-      for (const topic of ['reading', 'readings']) await client.publishAsync(`${topic}/${name}`, '1', { qos: 1 });
+      for (const topic of ['reading', 'readings'])
+        await client.publishAsync(`${topic}/${name}`, '1', { qos: 1 });
       await client.endAsync();
     }
   }

@@ -237,7 +237,7 @@ export function createDeviceAdmin(
     lifetimes: commandLifetimes(context),
     silent: () => silence.silent(),
     silenceSuspension: () => silence.suspension,
-    eventProblem: () => devices.eventProblem ?? silence.problem,
+    eventProblem: () => devices.eventProblem ?? silence.eventProblem,
     receiptProblem: () => context.outcomes.receiptProblem,
     deliveries: (clientId, caller) => listDeliveries(context, clientId, caller),
   };

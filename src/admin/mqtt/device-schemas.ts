@@ -94,7 +94,7 @@ export const devicePageSchema = z
         'duplicate-id': count,
         refused: count,
         denied: count,
-        silent: count.optional(),
+        silent: count.optional().meta({ description: 'Absent without `mqtt.silent_after`.' }),
       })
       .meta({ description: 'All devices by state and warning, whatever the filters.' }),
     transient: count.meta({

@@ -72,10 +72,11 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
         denied,
         webSocketListeners,
       });
+      const { silent, ...totals } = page.totals;
       return {
         items: page.items.map((view) => toDeviceItem(view, target)),
         next: nextCursor({ names: page.items.map(({ clientId }) => clientId), hasMore: page.hasMore }),
-        totals: page.totals,
+        totals: { ...totals, ...(target.hub.settings.silenceLimits && { silent }) },
         transient: page.transient,
         partial: page.isPartial,
       };

@@ -110,6 +110,8 @@ export function addDeviceCommands(cli: CommandLine): Command {
           sort === 'name'
             ? admin.items<DeviceItem, DeviceList>(PATH + queryString(filters), (page) => {
                 transient = page.transient ?? 0;
+                if (state === 'silent' && page.totals.silent === undefined)
+                  io.err('warning: no device can be silent, because mqtt.silent_after is not set\n');
               })
             : await rankedDevices(cli, admin, PATH + queryString({ ...filters, sort, limit: RANKED_MAX }));
         const [heading, cellOf] = ORDER_COLUMNS[sort] ?? [];

@@ -105,6 +105,10 @@ export function DeviceList() {
   const { page, search, pager } = usePagedList<DevicePage>(withQuery('mqtt/devices', { state, sort }));
   const hasLogins = useHasDeviceLogins();
   const totals = page.data?.totals;
+  // Without limits, a count of zero would claim that every device reports.
+  const warnings = (Object.keys(WARNINGS) as Warning[]).filter(
+    (each) => each !== 'silent' || totals?.silent !== undefined,
+  );
   const actions = (
     <>
       <Segmented
@@ -154,7 +158,7 @@ export function DeviceList() {
             <Stat label="Transient" value={formatCount(page.data?.transient)} />
           </a>
         )}
-        {(Object.keys(WARNINGS) as Warning[]).map((warning) => (
+        {warnings.map((warning) => (
           <a key={warning} class={totals?.[warning] ? 'bad' : ''} href={link('devices', { state: warning })}>
             <Stat label={WARNINGS[warning].label} value={formatCount(totals?.[warning])} />
           </a>

@@ -4,7 +4,14 @@ import { nextTurn } from '../../../../storage/base/event-loop.ts';
 import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
 import { ageMs, clockStatus } from '../../../../storage/base/wall-time.ts';
 import { allowsFeature } from '../../../cluster/feature-level.ts';
-import type { Hub, MetricSink, SilenceSuspension, SilentDevices, Timer } from '../../../port/index.ts';
+import type {
+  AppendRejected,
+  Hub,
+  MetricSink,
+  SilenceSuspension,
+  SilentDevices,
+  Timer,
+} from '../../../port/index.ts';
 import type { LastValues } from '../../delivery/last/last-values.ts';
 import type { SessionStore } from '../../sessions/persistence/session-store.ts';
 import { isUnused } from '../../sessions/state-records/session-records.ts';
@@ -36,13 +43,15 @@ interface Round extends Readings {
   /** False while a device may have a reading that the check cannot see. */
   readonly isComplete: boolean;
   readonly followsErasure: boolean;
+  /** Later readings are unknown, so ages count only until then. */
+  readonly readAtMonotonicMs: number;
 }
 
 export class SilenceCheck {
   /** Why no device becomes silent now. */
   suspension: SilenceSuspension | undefined;
-  /** Why the last check could not store a change, or publish an event. */
-  problem: string | undefined;
+  /** Why the last check could not publish an event. */
+  eventProblem: string | undefined;
   readonly #hub: Hub;
   readonly #sessions: Sessions;
   readonly #devices: Devices;
@@ -146,34 +155,45 @@ export class SilenceCheck {
       return;
     }
     const isReadable = limits !== undefined && this.#lastValues.isEnabled && users.devices.added.size > 0;
+    const readAtMonotonicMs = clock.monotonic();
     const readings = isReadable ? await this.#readings.read() : NO_READINGS;
     if (this.#isClosed) return;
-    if (limits === undefined) this.suspension = undefined;
-    else if (!this.#lastValues.isEnabled) this.suspension = 'no-last-values';
-    else this.suspension = readings.gap ?? (clockStatus(clock).state === 'trusted' ? undefined : 'clock');
+    const suspension = limits && this.#suspensionOf(readings);
     const round: Round = {
       ...readings,
       limitOf: limitFinder(limits ?? []),
-      isComplete: isReadable && this.suspension === undefined,
+      isComplete: isReadable && suspension === undefined,
+      readAtMonotonicMs,
       followsErasure: clock.monotonic() - this.#erasedAtMs < 4 * CHECK_INTERVAL_MS,
     };
     const names = Map.groupBy(limits === undefined ? [] : users.devices.added.keys(), (name) =>
       this.#sessions.storeOf(name),
     );
-    const problems = await Promise.all(
+    const eventProblems: string[] = [];
+    const failures = await Promise.all(
       this.#sessions.stores().map(async (store) => {
         const watch = this.#watches.getOrInsertComputed(store, () => ({
           uptime: new UptimeWatch(clock, store.silences),
           stamps: new Map(),
         }));
         // Devices cannot report to an unavailable partition, so that time counts as an outage.
-        if (limits === undefined) await store.silences.writeUptime(undefined);
-        else if (readings.gap !== 'unavailable') await watch.uptime.noteRunning();
+        let failure: AppendRejected | undefined;
+        if (limits === undefined) failure = await store.silences.writeUptime(undefined);
+        else if (readings.gap !== 'unavailable') failure = await watch.uptime.noteRunning();
         const changes = await this.#changesOf(store, watch, names.get(store) ?? [], round);
-        return (await this.#store(store, changes)) ?? this.#publishEvents(store);
+        return (
+          (await this.#store(store, changes)) ?? (await this.#publishEvents(store, eventProblems)) ?? failure
+        );
       }),
     );
-    this.problem = problems.find(Boolean);
+    const isStored = failures.every((failure) => failure === undefined || failure.refused === 'not-leader');
+    this.suspension = suspension ?? (isStored ? undefined : 'storage');
+    this.eventProblem = eventProblems[0];
+  }
+
+  #suspensionOf({ gap }: Readings): SilenceSuspension | undefined {
+    if (!this.#lastValues.isEnabled) return 'no-last-values';
+    return gap ?? (clockStatus(this.#hub.clock).state === 'trusted' ? undefined : 'clock');
   }
 
   async #changesOf(
@@ -207,13 +227,14 @@ export class SilenceCheck {
       if (limitMs === undefined || stamp === 0) watch.stamps.delete(name);
       else watch.stamps.set(name, stamp);
       const stampMs = arrivals.timeOf(stamp);
+      const unreadMs = clock.monotonic() - round.readAtMonotonicMs;
       const seen = {
         limitMs,
         isRemoved: addedAtMs === undefined || recorded < (stored?.stamp ?? 0),
         stamp,
         stampMs,
         isInLog: round.isComplete ? stamp === inLog : stamp > recorded,
-        ageMs: Math.min(ageMs(clock, stampMs), ageMs(clock, addedAtMs ?? 0)),
+        ageMs: Math.min(ageMs(clock, stampMs), ageMs(clock, addedAtMs ?? 0)) - unreadMs,
         couldReport: round.isComplete && limitMs !== undefined && couldReport(limitMs),
       };
       const next = nextRecord(stored, seen, clock.now(), settings.clientEventsTopic !== undefined);
@@ -228,20 +249,21 @@ export class SilenceCheck {
     return this.#devices.history.records.get(name)?.lastConnection !== undefined;
   }
 
-  /** Resolves with why a write failed. */
-  async #store(store: SessionStore, changes: Changes): Promise<string | undefined> {
+  async #store(store: SessionStore, changes: Changes): Promise<AppendRejected | undefined> {
     const entries = [...changes];
     for (let start = 0; start < entries.length && !this.#isClosed; start += DEVICES_PER_WRITE) {
       const failure = await store.silences.write(new Map(entries.slice(start, start + DEVICES_PER_WRITE)));
-      if (failure !== undefined) return failure.message;
+      if (failure !== undefined) return failure;
     }
     return undefined;
   }
 
-  /** Publishes one event of each device at a time, so that a crash repeats only that one. */
-  async #publishEvents(store: SessionStore): Promise<string | undefined> {
-    let problem: string | undefined;
-    while (problem === undefined && !this.#isClosed) {
+  /**
+   * Publishes one event of each device at a time, so that a crash repeats only that one.
+   * @param problems receives the failures to publish. The result is a failure to store.
+   */
+  async #publishEvents(store: SessionStore, problems: string[]): Promise<AppendRejected | undefined> {
+    for (let isBlocked = false; !isBlocked && !this.#isClosed;) {
       const waiting = [...store.silences.devices].filter(([, { events }]) => events.length > 0);
       if (waiting.length === 0) break;
       const changes: Changes = new Map();
@@ -252,11 +274,14 @@ export class SilenceCheck {
           { clientId: name, subtopic: '/silence', key: `${name}/silence`, json: eventJson(name, event!) },
           isCancelled,
         );
-        if (failure !== undefined) problem = failure.message;
-        else changes.set(name, record.stamp === 0 && events.length === 0 ? undefined : { ...record, events });
+        if (failure === undefined)
+          changes.set(name, record.stamp === 0 && events.length === 0 ? undefined : { ...record, events });
+        else if (!isCancelled()) problems.push(failure.message);
       });
-      problem = (await this.#store(store, changes)) ?? problem;
+      const failure = await this.#store(store, changes);
+      if (failure !== undefined) return failure;
+      isBlocked = changes.size < waiting.length;
     }
-    return problem;
+    return undefined;
   }
 }

@@ -1,6 +1,6 @@
 // Tells for how long the devices of a single node, or of one state partition, have been able to report.
 import { ageMs } from '../../../../storage/base/wall-time.ts';
-import type { Clock } from '../../../port/index.ts';
+import type { AppendRejected, Clock } from '../../../port/index.ts';
 import type { SilenceRecords } from '../../sessions/state-records/silence-record.ts';
 
 export const CHECK_INTERVAL_MS = 15_000;
@@ -25,7 +25,7 @@ export class UptimeWatch {
   }
 
   /** Notes that devices can report now. A time without calls counts as an outage. */
-  async noteRunning(): Promise<void> {
+  async noteRunning(): Promise<AppendRejected | undefined> {
     const { uptime, loadedAtMs } = this.#records;
     const nowMs = this.#clock.now();
     // Not corrected for jumps of the clock, because the hub cannot tell one from a suspended machine.
@@ -34,7 +34,9 @@ export class UptimeWatch {
       this.#lastOutage = { endMonotonicMs: this.#clock.monotonic(), durationMs };
     this.#isFirst = false;
     const sinceMs = durationMs > SHORT_OUTAGE_MS ? nowMs : (uptime?.sinceMs ?? loadedAtMs);
-    this.#isCurrent = (await this.#records.writeUptime({ sinceMs, checkedAtMs: nowMs })) === undefined;
+    const failure = await this.#records.writeUptime({ sinceMs, checkedAtMs: nowMs });
+    this.#isCurrent = failure === undefined;
+    return failure;
   }
 
   /** The function tells whether a device with this limit has had the time to report. */

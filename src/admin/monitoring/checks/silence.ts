@@ -13,6 +13,7 @@ const SUSPENSIONS: Readonly<Record<SilenceSuspension, string>> = {
   unavailable: 'a partition with readings is unavailable',
   'memory-limit': 'the last-value index is full; raise server.memory_limit',
   clock: "the hub's clock is in doubt",
+  storage: 'its results cannot be stored',
   'no-last-values': 'this node has mqtt.last_values = false',
   'feature-level': `it needs a higher feature level; ${UPGRADE_ADVICE}`,
 };

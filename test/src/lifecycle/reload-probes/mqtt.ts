@@ -93,6 +93,10 @@ export const MQTT_PROBES: Probes = {
     file: 'end-to-end/receipts.long.test.ts',
     title: 'starts when a reload names the topic',
   },
+  'mqtt.silent_after': {
+    file: 'protocols/mqtt/fleet/silence/single-node.slow.test.ts',
+    title: 'follows a reload, and leaves the last values alone without limits',
+  },
   'mqtt.receipts_for': {
     file: 'end-to-end/commands.long.test.ts',
     title: 'writes receipts only for the topics of mqtt.receipts_for',

@@ -2,6 +2,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { LastValues } from '../../../../../protocols/mqtt/delivery/last/last-values.ts';
 import { EventTopic } from '../../../../../protocols/mqtt/sessions/events/event-topic.ts';
+import { SilenceRecords } from '../../../../../protocols/mqtt/sessions/state-records/silence-record.ts';
 import { crashImageOf, Fleet, POLL, tomlOf } from '../../../../end-to-end/added-fleet.ts';
 import { SkippingClock } from '../../../../helpers/clocks.ts';
 import { publish } from '../../../../helpers/mqtt-operations.ts';
@@ -166,6 +167,10 @@ test('is suspended while the clock is in doubt, or a partition is unavailable', 
   refresh.mockRestore();
   expect(await site.run(13)).toEqual([]);
   expect(await problemsOf(site, 'silence-check-suspended')).toEqual([]);
+  const write = vi.spyOn(SilenceRecords.prototype, 'writeUptime');
+  write.mockResolvedValue({ refused: 'storage', message: 'The disk is full' });
+  await site.check().finally(() => write.mockRestore());
+  expect(await problemsOf(site, 'silence-check-suspended')).toEqual([expect.stringContaining('stored')]);
   site.clock.skewMs += 4 * MINUTE_MS;
   expect(await site.run(1)).toEqual([]);
   expect(await problemsOf(site, 'silence-check-suspended')).toEqual([expect.stringContaining('clock')]);
@@ -202,6 +207,7 @@ test('follows a reload, and leaves the last values alone without limits', async 
   site.clock.skip(10 * MINUTE_MS);
   expect(await silentOf(site)).toEqual([]);
   expect(refresh).not.toHaveBeenCalled();
+  expect((await site.get('mqtt/devices')).totals).not.toHaveProperty('silent');
 
   await site.reload(tomlWith('{ "*" = "5m" }'));
   await expect.poll(() => silentOf(site), POLL).toEqual(names);
