@@ -86,6 +86,8 @@ export interface ParquetTarget extends TargetConnection, Pick<PostgresTarget, 'r
   readonly kind: 'parquet';
   /** If empty, the files have the default columns. */
   readonly columns: readonly ParquetColumn[];
+  /** The first that matches a record's MQTT topic applies. */
+  readonly dayRules: readonly ParquetDayRule[];
   readonly endpoint: string | undefined;
   readonly addressing: string | undefined;
   readonly oldVersions: 'keep' | 'delete' | undefined;
@@ -93,6 +95,14 @@ export interface ParquetTarget extends TargetConnection, Pick<PostgresTarget, 'r
   readonly accessKeyId: string | undefined;
   readonly secretAccessKey: string | undefined;
   readonly sessionToken: string | undefined;
+}
+
+/** A `[[readings]]` rule, as it dates the rows of one sink. */
+export interface ParquetDayRule {
+  readonly match: string;
+  readonly latenessMs: number;
+  /** The indexes of the columns that hold the rule's `time`. The first that is not null dates the row. */
+  readonly columns: readonly number[];
 }
 
 export interface ParquetColumn extends PostgresColumn {

@@ -44,6 +44,7 @@ export function resolveBroker(
   const listeners = config.listener.map((listener) => resolveListener(listener, workingDirectory, memory));
   const peer = listeners.find(({ protocol }) => protocol === 'peer');
   const silenceLimits = resolveSilentAfter(mqtt.silent_after);
+  const history = resolveHistory(config.history, config.readings);
   const deviceTemplates = resolveDeviceTopics(config.device_topics);
   const backup = resolveBackup(config.backup, workingDirectory);
   return {
@@ -94,9 +95,11 @@ export function resolveBroker(
     consumerQuotaScope: config.security.consumer_quota_scope,
     publicMetrics: config.metrics.public,
     detailedTopics: config.metrics.detailed_topics,
-    ...(config.sink.length > 0 && { sinks: config.sink.map((sink) => resolveSink(sink, workingDirectory)) }),
+    ...(config.sink.length > 0 && {
+      sinks: config.sink.map((sink) => resolveSink(sink, workingDirectory, history.rules)),
+    }),
     delayed: resolveDelayed(config.delayed),
-    history: resolveHistory(config.history, config.readings),
+    history,
     ...(backup && { backup }),
     kafka: resolveKafka(kafka, memory),
     mqtt: {

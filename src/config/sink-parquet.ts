@@ -1,5 +1,8 @@
-// The column types and locations of Parquet sinks.
-import type { ColumnSource, ParquetColumn } from '../../protocols/port/index.ts';
+// The column types, days and locations of Parquet sinks.
+import { isDeepStrictEqual } from 'node:util';
+import type { ColumnSource, ParquetColumn, ParquetDayRule } from '../../protocols/port/index.ts';
+import { parseField } from '../../protocols/records/field-path.ts';
+import type { ReadingsRule } from './history.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
 import { parseColumnSource } from './sink-postgres.ts';
 import { parseSinkUrl } from './sink-url.ts';
@@ -15,6 +18,24 @@ export function naturalType(from: ColumnSource): ParquetColumn['type'] | undefin
   if (from.part === 'partition' || from.part === 'offset') return 'int64';
   if (from.part === 'time') return 'timestamp';
   return 'path' in from && from.path.length > 0 ? undefined : 'string';
+}
+
+/** Omits the rules after the last that dates a row, so that a change to them does not restart the sink. */
+export function dayRulesOf(
+  columns: readonly ParquetColumn[],
+  readings: readonly ReadingsRule[],
+): ParquetDayRule[] {
+  const indexOf = (path: readonly string[]): number =>
+    columns.findIndex(
+      ({ type, from }) => type === 'timestamp' && isDeepStrictEqual(from, { part: 'value', path }),
+    );
+  const rules = readings.map(({ match, latenessMs, each = '', time }) => {
+    const field = time === undefined ? undefined : parseField(time);
+    // An item without a time has that of the payload.
+    const paths = field === undefined ? [] : [[...parseField(each)!, ...field], field];
+    return { match, latenessMs, columns: paths.map(indexOf).filter((index) => index >= 0) };
+  });
+  return rules.slice(0, rules.findLastIndex((rule) => rule.columns.length > 0) + 1);
 }
 
 /** The violations' paths are relative to the sink's table. */

@@ -8,9 +8,10 @@ import { FieldExpression, InvalidCondition } from '../features/schemas/decoding/
 import { resolveS3, s3Keys, s3Rules } from './backup.ts';
 import { clientTlsKeys, clientTlsRules, resolveClientTls } from './client-tls.ts';
 import { illegalTopicName, isReservedTopicName } from './definitions/topic-names.ts';
+import type { ReadingsRule } from './history.ts';
 import { parseHeader } from './http-header.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
-import { naturalType, parquetColumnRules, sharedLocationRules } from './sink-parquet.ts';
+import { dayRulesOf, naturalType, parquetColumnRules, sharedLocationRules } from './sink-parquet.ts';
 import { type PostgresUrl, parseColumnSource, parsePostgresUrl, valuePathOf } from './sink-postgres.ts';
 import { parseSinkUrl, type SinkUrl } from './sink-url.ts';
 import { DAY_MS, duration, MIB, size } from './value-kinds.ts';
@@ -194,7 +195,11 @@ export const sinkSchema = z.strictObject({
 type ValidatedSink = z.output<typeof sinkSchema>;
 
 /** Requires that {@link sinkRules} found no violation. */
-export function resolveSink(sink: ValidatedSink, workingDirectory: string): SinkOptions {
+export function resolveSink(
+  sink: ValidatedSink,
+  workingDirectory: string,
+  readings: readonly ReadingsRule[],
+): SinkOptions {
   const url = parseSinkUrl(sink.url)!;
   const writesFiles = url.kind === 'parquet';
   return {
@@ -212,11 +217,16 @@ export function resolveSink(sink: ValidatedSink, workingDirectory: string): Sink
     concurrency: writesFiles ? 1 : sink.concurrency,
     timeoutMs: sink.timeout,
     retryDelayMaxMs: sink.retry_delay_max,
-    target: resolveTarget(sink, url, workingDirectory),
+    target: resolveTarget(sink, url, workingDirectory, readings),
   };
 }
 
-function resolveTarget(sink: ValidatedSink, url: SinkUrl, workingDirectory: string): SinkTarget {
+function resolveTarget(
+  sink: ValidatedSink,
+  url: SinkUrl,
+  workingDirectory: string,
+  readings: readonly ReadingsRule[],
+): SinkTarget {
   const postgres =
     url.kind === 'postgres' ? (parsePostgresUrl(url.withoutCredentials) as PostgresUrl) : undefined;
   const tls = tlsOf(sink, postgres);
@@ -243,7 +253,8 @@ function resolveTarget(sink: ValidatedSink, url: SinkUrl, workingDirectory: stri
         const from = parseColumnSource(source)!;
         return { name, from, type: type ?? naturalType(from)! };
       });
-      return { kind: 'parquet', ...connection, ...resolveS3(sink), columns, ...rows };
+      const dayRules = dayRulesOf(columns, readings);
+      return { kind: 'parquet', ...connection, ...resolveS3(sink), columns, dayRules, ...rows };
     }
     case 'http':
       return {

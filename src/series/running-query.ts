@@ -14,6 +14,7 @@ import type {
   ReadResult,
   ValueDecoder,
 } from '../../protocols/port/index.ts';
+import { EARLINESS_MS } from '../../protocols/records/reading-time.ts';
 import { yieldIfDue } from '../../storage/base/scheduler.ts';
 import type { ReadingsRule } from '../config/history.ts';
 import type { Block } from './block.ts';
@@ -23,7 +24,7 @@ import { ALL_FIELDS } from './fields.ts';
 import { omissionOf } from './omissions.ts';
 import type { Selection, TimeRange } from './query.ts';
 import { type ResultLimits, SeriesResult } from './result.ts';
-import { EARLINESS_MS, SPARKPLUG_LATENESS_MS } from './samples.ts';
+import { SPARKPLUG_LATENESS_MS } from './samples.ts';
 import { sourceFilters } from './sparkplug-filters.ts';
 
 export interface QueryOptions extends ResultLimits {

@@ -1,5 +1,6 @@
 // Splits a message into named and timed samples, by a `[[readings]]` rule or as Sparkplug B.
 import { parseField } from '../../protocols/records/field-path.ts';
+import { EARLINESS_MS } from '../../protocols/records/reading-time.ts';
 import { type LocalZone, parseTime, UTC } from '../../storage/base/time-text.ts';
 import { timeZoneOf } from '../../storage/base/time-zone.ts';
 import type { ReadingsRule } from '../config/history.ts';
@@ -7,8 +8,6 @@ import { memberOf } from '../features/schemas/formats/decoded-output.ts';
 import { hasBadQuality } from '../features/schemas/formats/sparkplug/quality.ts';
 import type { Omission } from './omissions.ts';
 
-/** A reading that is further ahead of its message comes from a wrong clock, and takes the message's time. */
-export const EARLINESS_MS = 5 * 60_000;
 /** A configured rule that matches a Sparkplug topic changes only the lateness. */
 export const SPARKPLUG_LATENESS_MS = 7 * 86_400_000;
 /** From this value on, an integer of an unknown type may be negative. */

@@ -17,8 +17,8 @@ export const TIME_MS = Date.UTC(2026, 0, 2, 3, 4, 5, 678);
 
 export const neverAborted = (): AbortSignal => new AbortController().signal;
 
-export function readSink(keys: object) {
-  const text = stringify({ sink: [{ name: 'out', topics: [SOURCE.topic], ...keys }] });
+export function readSink(keys: object, sections: object = {}) {
+  const text = stringify({ ...sections, sink: [{ name: 'out', topics: [SOURCE.topic], ...keys }] });
   return readConfig(text, { file: 'test.toml', environment: {}, settings: [], workingDirectory: '/' });
 }
 

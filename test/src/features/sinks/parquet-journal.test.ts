@@ -11,7 +11,7 @@ const signal = neverAborted();
 const failure = (code: string) => Object.assign(new Error(code), { code });
 
 /** @param around runs each request */
-function archiveOn(objects: Map<string, Buffer>, around = async (request) => request()) {
+function archiveOn(objects: Map<string, Buffer>, around = async (request) => request(), columns = []) {
   const store = {
     put: (key, bytes) =>
       around(() => {
@@ -25,11 +25,7 @@ function archiveOn(objects: Map<string, Buffer>, around = async (request) => req
       yield* keys.map((key) => ({ key }));
     },
   };
-  return new Archive(
-    { clusterId: 'edge', sink: { name: 'out' } },
-    { displayUrl: 'memory', columns: [] },
-    store,
-  );
+  return new Archive({ clusterId: 'edge', sink: { name: 'out' } }, { displayUrl: 'memory', columns }, store);
 }
 
 const positionAt = (offset: number) => ({ ...NO_POSITION, offset, writtenEnd: offset });
@@ -111,9 +107,23 @@ it('does not bring back a file that a user has deleted', async () => {
   expect(writtenOffsets(objects)).toEqual([]);
 });
 
+function readFixture(name: string) {
+  const fixture = readFileSync(new URL(`../../../fixtures/${name}`, import.meta.url), 'utf8');
+  return new Map(Object.entries(JSON.parse(fixture)).map(([key, text]) => [key, Buffer.from(text)]));
+}
+
+it('begins a target with microseconds as in parquet-state-2.json, and opens that', async () => {
+  const columns = [{ name: 'at', type: 'timestamp', from: { part: 'value', path: ['t'] } }];
+  const objects = new Map<string, Buffer>();
+  await archiveOn(objects, undefined, columns).claim(false, signal);
+  expect(objects).toEqual(readFixture('parquet-state-2.json'));
+  const archive = archiveOn(readFixture('parquet-state-2.json'), undefined, columns);
+  await archive.claim(true, signal);
+  expect(archive.layout.hasNanoseconds).toBeUndefined();
+});
+
 it('completes the interrupted commit in parquet-state-1.json', async () => {
-  const fixture = readFileSync(new URL('../../../fixtures/parquet-state-1.json', import.meta.url), 'utf8');
-  const objects = new Map(Object.entries(JSON.parse(fixture)).map(([key, text]) => [key, Buffer.from(text)]));
+  const objects = readFixture('parquet-state-1.json');
   await archiveOn(objects).claim(true, signal);
   expect((await open(archiveOn(objects))).offset).toBe(3);
   expect(writtenOffsets(objects)).toEqual([0, 1, 2]);

@@ -9,8 +9,8 @@ import { readSink, SOURCE, sinkRecord, TIME_MS } from '../../../helpers/sink-wri
 
 const DAY_MS = 86_400_000;
 
-function filesFor(keys: object) {
-  const { config, issues } = readSink({ url: 'file:///lake', ...keys });
+function filesFor(keys: object, readings: object[] = []) {
+  const { config, issues } = readSink({ url: 'file:///lake', ...keys }, { readings });
   expect(issues).toBeUndefined();
   const files = new DayFiles(config!.broker.sinks![0]!.target);
   const add = (records) => {
@@ -139,39 +139,111 @@ it.each([
   ['boolean', '2'],
   ['string', '"\\ud800"'],
   ['timestamp', '12345'],
-  ['timestamp', '"2027-01-08T10:00:00.1234567891Z"'],
-  ['timestamp', '1799400000.1234567891'],
+  ['timestamp', '8e21'],
   ['timestamp', '"9999-12-31T23:59:59.9999999Z"'],
-  ['timestamp', '"0001-01-01T00:00:00Z"'],
+  ['timestamp', '"0000-12-31T00:00:00Z"'],
   ['timestamp', '"2027-02-30T00:00:00Z"'],
 ])('rejects for a column of %s the value %s', async (type, json) => {
   const summary = `a value does not fit the ${type} column "v"`;
   await expect(cell(type, json)).rejects.toMatchObject({ code: 'rejected', offset: 0, summary });
 });
 
-it.each([
-  ['"2027-01-08T10:20:00.123456789+01:00"', 1_799_400_000_123_456_789n],
-  ['"2027-01-08T09:20:00.9999999Z"', 1_799_400_000_999_999_900n],
-  ['"2027-01-08 09:20:00.123456789000 UTC"', 1_799_400_000_123_456_789n],
-  ['"2262-01-01T00:00:00.000000001Z"', 9_214_646_400_000_000_001n],
-  ['"1969-12-31T23:59:59.000000001Z"', -999_999_999n],
-  ['"20270108092000.1234567"', 1_799_400_000_123_456_700n],
-  ['20270108092000123', 1_799_400_000_123_000_000n],
-  ['1799400000.1234567', 1_799_400_000_123_456_700n],
-  ['1799400000123.4568', 1_799_400_000_123_456_800n],
-  ['1799400000123456', 1_799_400_000_123_456_000n],
-  ['1799400000123456789', 1_799_400_000_123_456_789n],
-  ['1.799400000123456789e9', 1_799_400_000_123_456_789n],
-  ['0', 0n],
-])('keeps every digit of the time %s', (json, expected) => {
+function timeCell(json: string, hasNanoseconds: boolean) {
   const columns = [{ name: 'v', from: 'value.v', type: 'timestamp' }];
+  const { target } = readSink({ url: 'file:///lake', columns }).config!.broker.sinks![0]!;
   const rows = [];
-  new Rows(readSink({ url: 'file:///lake', columns }).config!.broker.sinks![0]!.target).forEach(
-    sinkRecord(0, `{"v":${json}}`),
-    SOURCE,
-    (row) => rows.push(row),
+  new Rows({ ...target, hasNanoseconds }).forEach(sinkRecord(0, `{"v":${json}}`), SOURCE, (row) =>
+    rows.push(row),
   );
-  expect(rows).toEqual([[expected]]);
+  return rows[0][0];
+}
+
+// The microseconds of the texts with a date are PostgreSQL's.
+it.each([
+  ['"2027-01-08T10:20:00.123456789+01:00"', 1_799_400_000_123_457n, 1_799_400_000_123_456_789n],
+  ['"2027-01-08T09:20:00.9999999Z"', 1_799_400_001_000_000n, 1_799_400_000_999_999_900n],
+  ['"2027-01-08T09:20:00.0000005Z"', 1_799_400_000_000_000n, 1_799_400_000_000_000_500n],
+  ['"2027-01-08T09:20:00.0000015Z"', 1_799_400_000_000_002n, 1_799_400_000_000_001_500n],
+  ['"2027-01-08T09:20:00.0000025Z"', 1_799_400_000_000_002n, 1_799_400_000_000_002_500n],
+  ['"2027-01-08T09:20:00.1234567891Z"', 1_799_400_000_123_457n, 1_799_400_000_123_456_789n],
+  ['"2027-01-08 09:20:00.123456789000 UTC"', 1_799_400_000_123_457n, 1_799_400_000_123_456_789n],
+  ['"2262-01-01T00:00:00.000000001Z"', 9_214_646_400_000_000n, 9_214_646_400_000_000_001n],
+  ['"1969-12-31T23:59:59.000000001Z"', -1_000_000n, -999_999_999n],
+  ['"20270108092000.1234567"', 1_799_400_000_123_457n, 1_799_400_000_123_456_700n],
+  ['20270108092000123', 1_799_400_000_123_000n, 1_799_400_000_123_000_000n],
+  ['1799400000.1234567', 1_799_400_000_123_457n, 1_799_400_000_123_456_700n],
+  ['1799400000123.4568', 1_799_400_000_123_457n, 1_799_400_000_123_456_800n],
+  ['1799400000123456', 1_799_400_000_123_456n, 1_799_400_000_123_456_000n],
+  ['1799400000123456789', 1_799_400_000_123_457n, 1_799_400_000_123_456_789n],
+  ['1799400000999999999', 1_799_400_001_000_000n, 1_799_400_000_999_999_999n],
+  ['1.799400000123456789e9', 1_799_400_000_123_457n, 1_799_400_000_123_456_789n],
+  ['1.7994e12', 1_799_400_000_000_000n, 1_799_400_000_000_000_000n],
+  ['0', 0n, 0n],
+])('rounds the time %s to microseconds, or to the nanoseconds of an older folder', (json, ...expected) => {
+  expect([timeCell(json, false), timeCell(json, true)]).toEqual(expected);
+});
+
+it.each([
+  ['"0001-01-01T00:00:00Z"', -62_135_596_800_000_000n],
+  ['"9999-12-31T23:59:59.999999Z"', 253_402_300_799_999_999n],
+])('stores the time %s, which nanoseconds cannot hold', (json, expected) => {
+  expect(timeCell(json, false)).toBe(expected);
+  expect(() => timeCell(json, true)).toThrow('is not a time in the years 1678 to 2261');
+});
+
+it('gives each timestamp a converted type and bounds', () => {
+  const { files, add } = filesFor({
+    columns: [
+      { name: 'at', from: 'time' },
+      { name: 'v', from: 'value', type: 'timestamp' },
+    ],
+  });
+  add([sinkRecord(0, '1799400000.5')]);
+  const { schema, row_groups } = parquetMetadata(files.finish()[0].bytes.buffer);
+  expect(schema.slice(1)).toMatchObject([
+    { converted_type: 'TIMESTAMP_MILLIS', logical_type: { unit: 'MILLIS' } },
+    { converted_type: 'TIMESTAMP_MICROS', logical_type: { unit: 'MICROS' } },
+  ]);
+  expect(row_groups[0].columns.map(({ meta_data }) => meta_data.statistics.max_value)).toEqual([
+    new Date(TIME_MS),
+    new Date(1_799_400_000_500),
+  ]);
+});
+
+const TRUCKS = {
+  rows_from: 'value.list',
+  columns: [
+    { name: 'made', from: 'value.list.made', type: 'timestamp' },
+    { name: 'sent', from: 'value.t', type: 'timestamp' },
+    { name: 'at', from: 'value.list.t', type: 'timestamp' },
+  ],
+};
+const TRUCK_RULE = { match: 'trucks/+', each: 'list', time: 't' };
+
+it.each([
+  ['two days late', 'trucks/1', { list: [{ t: TIME_MS - 2 * DAY_MS }] }, '2025-12-31'],
+  ['as late as the rule allows', 'trucks/1', { list: [{ t: TIME_MS - 7 * DAY_MS }] }, '2025-12-26'],
+  ['later than that', 'trucks/1', { list: [{ t: TIME_MS - 7 * DAY_MS - 1 }] }, '2026-01-02'],
+  ['from the future', 'trucks/1', { list: [{ t: TIME_MS + DAY_MS }] }, '2026-01-02'],
+  ['with the time of its payload', 'trucks/1', { t: TIME_MS - DAY_MS, list: [{}] }, '2026-01-01'],
+  ['with its own time too', 'trucks/1', { t: TIME_MS, list: [{ t: TIME_MS - DAY_MS }] }, '2026-01-01'],
+  ['with only another time', 'trucks/1', { list: [{ made: TIME_MS - DAY_MS }] }, '2026-01-02'],
+  ['whose first rule has no time', 'trucks/plain', { list: [{ t: TIME_MS - DAY_MS }] }, '2026-01-02'],
+  ['without a rule', 'ships/1', { list: [{ t: TIME_MS - DAY_MS }] }, '2026-01-02'],
+  ['without an MQTT topic', undefined, { list: [{ t: TIME_MS - DAY_MS }] }, '2026-01-02'],
+])('dates a reading %s', (_, mqttTopic, payload, day) => {
+  const { files, add } = filesFor(TRUCKS, [{ match: 'trucks/plain' }, TRUCK_RULE]);
+  expect(add([sinkRecord(0, JSON.stringify(payload), { mqttTopic })])).toBe(1);
+  expect(files.finish()).toMatchObject([{ day }]);
+});
+
+it('accepts one upload with more days than a commit usually has', () => {
+  const { files, add } = filesFor(TRUCKS, [{ ...TRUCK_RULE, lateness: '3650d' }]);
+  const list = Array.from({ length: 1400 }, (_, days) => ({ t: TIME_MS - days * DAY_MS }));
+  const upload = sinkRecord(0, JSON.stringify({ list }), { mqttTopic: 'trucks/1' });
+  expect(() => add([upload, upload])).toThrow(expect.objectContaining({ offset: undefined }));
+  expect(add([upload])).toBe(1400);
+  expect(files.finish()).toHaveLength(1400);
 });
 
 it('keeps JSON with invalid UTF-8 out of the text columns, where it would make the file unreadable', async () => {

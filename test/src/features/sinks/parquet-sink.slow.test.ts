@@ -5,11 +5,14 @@ import {
   globSync,
   mkdirSync,
   readdirSync,
+  readFileSync,
   renameSync,
   rmSync,
   statSync,
+  writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import { parquetMetadata } from 'hyparquet';
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { DirectoryTarget } from '../../../../src/backup/targets/directory.ts';
 import { SkippingClock } from '../../../helpers/clocks.ts';
@@ -53,8 +56,9 @@ async function run(name: string, extra = '', url?: string, topic?: string): Prom
   await reloadSinks(node.broker, tomlOf(name, extra, url, topic));
 }
 
-async function command(line: string, { adminUrl } = node) {
-  const { out, err } = await captureCommand(line, '', { environment: { POLYLOG_ADMIN: adminUrl } });
+async function command(line: string, { adminUrl, mqttPort } = node) {
+  const environment = { POLYLOG_ADMIN: adminUrl, POLYLOG_MQTT: `mqtt://127.0.0.1:${mqttPort}` };
+  const { out, err } = await captureCommand(line, '', { environment });
   return out + err;
 }
 
@@ -230,6 +234,62 @@ it('refuses other columns, another sink and another hub at one location', async 
   await publish(other.broker.hub, 'owned', ['2']);
   expect(await command('sinks flush owned', other)).toContain('belongs to another hub');
   expect(await numbersOf('owned')).toEqual([1]);
+});
+
+it('continues a folder of release 0.12.0 in nanoseconds, and moves to a new one without a repeat', async () => {
+  const columns = 'columns = [{ name = "at", from = "value", type = "timestamp" }]';
+  const owner = {
+    version: 1,
+    clusterId: node.broker.hub.cluster.clusterId,
+    sink: 'nanos',
+    columns: ['at timestamp'],
+  };
+  mkdirSync(join(lakeOf('nanos'), '_polylog'), { recursive: true });
+  writeFileSync(join(lakeOf('nanos'), '_polylog/owner.json'), JSON.stringify(owner));
+  await write('nanos', '1799400000.001');
+  await run('nanos', columns);
+  await flush('nanos');
+  expect(await command('sinks test nanos')).toMatch(/Spark cannot read.*2027-01-08T09:20:00.001Z/s);
+
+  await write('nanos', '1799400000.002');
+  await command('sinks pause nanos');
+  mkdirSync(lakeOf('micros'));
+  await run('nanos', columns, `file://${lakeOf('micros')}`);
+  await until('nanos', { state: 'paused', url: expect.stringContaining('micros') });
+  await command('sinks reset nanos --to shift:0');
+  await command('sinks resume nanos');
+  await flush('nanos');
+  for (const [name, unit, timeMs] of [
+    ['nanos', 'NANOS', 1_799_400_000_001],
+    ['micros', 'MICROS', 1_799_400_000_002],
+  ]) {
+    const bytes = readFileSync(join(lakeOf(name), filesOf(lakeOf(name), 'nanos')[0]));
+    expect(parquetMetadata(new Uint8Array(bytes).buffer).schema[1].logical_type.unit).toBe(unit);
+    expect(await rowsOf(lakeOf(name), 'nanos')).toMatchObject([{ at: new Date(timeMs) }]);
+  }
+});
+
+it('dates rows by a reloaded [[readings]] rule, and repeats none of an interrupted commit', async () => {
+  const columns = 'rows_from = "value"\ncolumns = [{ name = "at", from = "value.t", type = "timestamp" }]';
+  const daysAgo = (days: number) => new Date(clock.now() - days * 86_400_000).toISOString();
+  const upload = (...times: string[]) =>
+    command(`pub -q 1 -t late/7 -m ${JSON.stringify(times.map((t) => ({ t })))}`);
+  await run('late', columns);
+  const interrupted = failPuts(/\.parquet$/, 'before');
+  const [first, second, third] = [daysAgo(3), daysAgo(2), daysAgo(1)];
+  await upload(first);
+  expect(await command('sinks flush late')).toContain('the disk is full');
+  await run('late', `${columns}\n[[readings]]\nmatch = "late/+"\neach = ""\ntime = "t"`);
+  await upload(second, third);
+  interrupted.mockRestore();
+  await until('late', { state: 'running' });
+  await flush('late');
+  expect((await rowsOf(lakeOf('late'), 'late')).map(({ at, date }) => [at.toISOString(), date])).toEqual([
+    [second, second.slice(0, 10)],
+    [third, third.slice(0, 10)],
+    [first, daysAgo(0).slice(0, 10)],
+  ]);
+  expect(await command('sinks test late')).toContain('date is that of "at" for late/+, and otherwise its');
 });
 
 it('refuses an S3 server that ignores or rejects conditional writes', async () => {

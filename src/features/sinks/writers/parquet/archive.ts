@@ -1,11 +1,13 @@
 // A Parquet sink's directory or bucket prefix, and the object that reserves it for one sink of one hub. See README.md.
 import type { ParquetTarget } from '../../../../../protocols/port/index.ts';
 import { type ObjectStore, TargetOutage, type WriterContext } from '../../writer.ts';
-import { fileColumnsOf } from './columns.ts';
+import { fileColumnsOf, type Layout } from './columns.ts';
 
 /** Readers skip names that start with `_`, and no object in it ends with `.parquet`. */
 export const STATE_FOLDER = '_polylog';
 export const STATE_VERSION = 1;
+/** Of an owner with a column of microseconds, so that release 0.12.0 reports that a later one wrote it. */
+const MICROSECONDS_VERSION = 2;
 const OWNER_KEY = `${STATE_FOLDER}/owner.json`;
 const TEST_KEY = `${STATE_FOLDER}/test`;
 const OTHER_URL = 'Give the sink another url.';
@@ -21,27 +23,27 @@ interface Owner {
 export class Archive {
   readonly store: ObjectStore;
   readonly url: string;
+  /** That of the location's files, once the owner has been read. */
+  layout: Layout;
   readonly #context: WriterContext;
-  readonly #owner: Owner;
+  /** The first is for a new location. */
+  readonly #layouts: readonly [Layout, Layout];
   #refusesOverwrites = false;
 
   constructor(context: WriterContext, target: ParquetTarget, store: ObjectStore) {
     this.store = store;
     this.url = target.displayUrl;
     this.#context = context;
-    this.#owner = {
-      version: STATE_VERSION,
-      clusterId: context.clusterId,
-      sink: context.sink.name,
-      columns: fileColumnsOf(target).map(({ name, type }) => `${name} ${type}`),
-    };
+    const { columns, rowsFrom, timeZone, dayRules } = target;
+    this.layout = { columns, rowsFrom, timeZone, dayRules };
+    this.#layouts = [this.layout, { ...this.layout, hasNanoseconds: true }];
   }
 
   /** Reserves the location unless the sink has it. Throws if the sink must not write there. */
   async claim(isKnown: boolean, signal: AbortSignal): Promise<void> {
     let owner = await this.#readOwner(isKnown, signal);
     if (owner === undefined) {
-      await this.create(OWNER_KEY, Buffer.from(`${JSON.stringify(this.#owner)}\n`), signal);
+      await this.create(OWNER_KEY, Buffer.from(`${JSON.stringify(this.#newOwner())}\n`), signal);
       owner = (await this.#readOwner(true, signal))!;
     }
     if (!this.#refusesOverwrites) await this.#requireNoOverwrite(OWNER_KEY, owner, signal);
@@ -78,7 +80,7 @@ export class Archive {
     try {
       state = JSON.parse(json.toString());
     } catch {} // reported below
-    if (state?.version === STATE_VERSION) return state as State;
+    if (state?.version === STATE_VERSION || state?.version === MICROSECONDS_VERSION) return state as State;
     throw new TargetOutage(`${key} in ${this.url} is damaged, or a later release wrote it.`);
   }
 
@@ -86,8 +88,19 @@ export class Archive {
   missing(what: string): TargetOutage {
     return new TargetOutage(
       `${this.url} no longer has ${what} in ${STATE_FOLDER}/. Mount its file system, or put that folder back. ` +
-        `If it was deleted on purpose, run \`polylog sinks reset ${this.#owner.sink}\` to say where to continue.`,
+        `If it was deleted on purpose, run \`polylog sinks reset ${this.#context.sink.name}\` to say where to continue.`,
     );
+  }
+
+  #newOwner(): Owner {
+    const [layout] = this.#layouts;
+    const hasMicroseconds = fileColumnsOf(layout).some(({ type }) => type === 'timestamp(us)');
+    return {
+      version: hasMicroseconds ? MICROSECONDS_VERSION : STATE_VERSION,
+      clusterId: this.#context.clusterId,
+      sink: this.#context.sink.name,
+      columns: ownerColumnsOf(layout),
+    };
   }
 
   /** @param isKnown whether the sink has used the location before. An empty one is then a mount point without its mount. */
@@ -100,12 +113,15 @@ export class Archive {
     const { clusterId, sink, columns } = this.parse<Owner>(OWNER_KEY, bytes);
     if (clusterId !== this.#context.clusterId)
       throw new TargetOutage(`${this.url} belongs to another hub, with the ID ${clusterId}. ${OTHER_URL}`);
-    if (sink !== this.#owner.sink)
+    if (sink !== this.#context.sink.name)
       throw new TargetOutage(`${this.url} belongs to sink "${sink}". ${OTHER_URL}`);
-    if (columns.join('\n') !== this.#owner.columns.join('\n'))
+    const layout = this.#layouts.find((each) => ownerColumnsOf(each).join('\n') === columns.join('\n'));
+    if (layout === undefined)
       throw new TargetOutage(
-        `Readers need the same columns in every file. Give the sink another url, or the columns of ${this.url}: ${columns.join(', ')}.`,
+        'Readers need the same columns in every file. To change them, pause the sink, give it another url, reload, ' +
+          `run \`polylog sinks reset ${sink} --to shift:0\`, and resume it. Or restore the columns of ${this.url}: ${columns.join(', ')}.`,
       );
+    this.layout = layout;
     return bytes;
   }
 
@@ -117,4 +133,8 @@ export class Archive {
         `The server of ${this.url} ignores If-None-Match, so records could be written twice. Use a server with conditional writes.`,
       );
   }
+}
+
+function ownerColumnsOf(layout: Layout): string[] {
+  return fileColumnsOf(layout).map(({ name, type }) => `${name} ${type}`);
 }

@@ -1,4 +1,4 @@
-// Converts a field to the type of its column. A value that the type cannot hold exactly does not fit.
+// Converts a field to the type of its column. A time is rounded, and any other value must fit exactly.
 import type { ParquetColumn } from '../../../../../protocols/port/index.ts';
 import { type LocalZone, parseTime } from '../../../../../storage/base/time-text.ts';
 
@@ -8,11 +8,21 @@ export type Cell = Uint8Array | string | number | bigint | boolean | null;
 /** The message completes "The value for column X …", and may quote the value. */
 export class Misfit extends Error {}
 
+export type CellType = ParquetColumn['type'] | 'timestamp(us)';
+
 const DECIMAL = /^\s*([+-]?)(?=\.?\d)(\d*)(?:\.(\d*))?(?:e([+-]?\d+))?\s*$/i;
 const INTEGER = /^\s*([+-]?\d+)(?:\.0*)?\s*$/;
-const SECOND_FRACTION = /(?::\d\d:\d\d|^\d{14})\.(\d+)/;
-/** The powers of ten that convert seconds, milliseconds, microseconds and nanoseconds to nanoseconds. */
-const UNIX_SCALES = [9, 6, 3, 0];
+const SECOND_FRACTION = /(?::\d\d:\d\d\.|^\d{14}\.?)(\d+)/;
+/** The digits that a Unix time has after those of its seconds, in each unit from seconds to nanoseconds. */
+const UNIX_FRACTION_DIGITS = [0, 3, 6, 9];
+/** Python has no time outside the years 1 to 9999. */
+const MICROSECONDS = {
+  perSecond: 1e6,
+  min: -62_135_596_800_000_000n,
+  max: 253_402_300_799_999_999n,
+  years: '1 to 9999',
+};
+const NANOSECONDS = { perSecond: 1e9, min: -(2n ** 63n), max: 2n ** 63n - 1n, years: '1678 to 2261' };
 /** The decoders write these as strings, because JSON lacks them. */
 const NOT_FINITE = /^(?:NaN|-?Infinity)$/;
 const NUMBER_LENGTH_MAX = 1100;
@@ -30,7 +40,7 @@ const BOOLEANS: ReadonlyMap<string, boolean> = new Map([
  * @param recordMs the timestamp of the value's record
  * @throws Misfit
  */
-export function cellOf(text: string, type: ParquetColumn['type'], zone: LocalZone, recordMs: number): Cell {
+export function cellOf(text: string, type: CellType, zone: LocalZone, recordMs: number): Cell {
   switch (type) {
     case 'string':
       return text.isWellFormed() ? text : misfit(text, 'has an unpaired surrogate');
@@ -40,39 +50,42 @@ export function cellOf(text: string, type: ParquetColumn['type'], zone: LocalZon
       return int64Of(text) ?? misfit(text, 'is not a whole number of 64 bits');
     case 'double':
       return doubleOf(text) ?? misfit(text, 'is not a number that a double can hold');
-    case 'timestamp': {
+    case 'timestamp':
+    case 'timestamp(us)': {
       const timeMs = parseTime(text, zone, recordMs);
       if (typeof timeMs !== 'number') throw new Misfit([timeMs.message, timeMs.hint ?? []].flat().join('; '));
-      return (
-        nanosecondsOf(text, timeMs) ?? misfit(text, 'is not a time from 1678 to 2261 in whole nanoseconds')
-      );
+      const { perSecond, min, max, years } = type === 'timestamp' ? NANOSECONDS : MICROSECONDS;
+      const fraction = secondFractionOf(text, timeMs);
+      const seconds = BigInt(Math.round(timeMs / 1000 - fraction));
+      const time = seconds * BigInt(perSecond) + BigInt(roundToEven(fraction * perSecond));
+      return time >= min && time <= max ? time : misfit(text, `is not a time in the years ${years}`);
     }
   }
 }
 
 /** Takes the fraction from the text, because `timeMs` has lost some of its digits. */
-function nanosecondsOf(text: string, timeMs: number): bigint | undefined {
+function secondFractionOf(text: string, timeMs: number): number {
   const unixTime = Number(text);
-  const scale = UNIX_SCALES.find((scale) => Math.abs(unixTime * 10 ** (scale - 6) - timeMs) < 1);
-  if (scale !== undefined) return int64Of(text, scale);
-  const fraction = int64Of(`0.${SECOND_FRACTION.exec(text)?.[1] ?? ''}`, 9);
-  if (fraction === undefined) return undefined;
-  return asInt64(BigInt(Math.round(timeMs - Number(fraction) / 1e6)) * 1_000_000n + fraction);
+  const digits = UNIX_FRACTION_DIGITS.find((count) => Math.abs(unixTime * 10 ** (3 - count) - timeMs) < 1);
+  if (digits === undefined) return Number(`0.${SECOND_FRACTION.exec(text)?.[1] ?? ''}`);
+  const [, , whole = '', fraction = '', exponent = 0] = DECIMAL.exec(text) ?? [];
+  return Number(`0.${(whole + fraction).slice(whole.length + Number(exponent) - digits)}`);
 }
 
-/** @param scale the power of ten by which the number is multiplied */
-function int64Of(text: string, scale = 0): bigint | undefined {
+/** C's `rint`, with which PostgreSQL rounds the fraction of a second. */
+function roundToEven(value: number): number {
+  return value % 1 === 0.5 ? 2 * Math.round(value / 2) : Math.round(value);
+}
+
+function int64Of(text: string): bigint | undefined {
   const match = text.length > NUMBER_LENGTH_MAX ? null : DECIMAL.exec(text);
   if (match === null) return undefined;
   const [, sign, whole = '', fraction = '', exponent = 0] = match;
   const digits = (whole + fraction).replace(/^0+/, '');
   if (digits === '') return 0n;
-  const length = digits.length - fraction.length + Number(exponent) + scale;
+  const length = digits.length - fraction.length + Number(exponent);
   if (length < 1 || length > INT64_DIGITS || /[1-9]/.test(digits.slice(length))) return undefined;
-  return asInt64(BigInt(sign + digits.slice(0, length).padEnd(length, '0')));
-}
-
-function asInt64(value: bigint): bigint | undefined {
+  const value = BigInt(sign + digits.slice(0, length).padEnd(length, '0'));
   return BigInt.asIntN(64, value) === value ? value : undefined;
 }
 

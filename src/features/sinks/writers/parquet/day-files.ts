@@ -6,11 +6,10 @@ import type { Cell } from './cells.ts';
 import { type ColumnChunk, createChunk, Output } from './column-chunks.ts';
 import { ELEMENTS, type FileColumn, fileColumnsOf, type Layout } from './columns.ts';
 import type { DayFile } from './journal.ts';
+import { DAY_MS, RowDays } from './row-days.ts';
 import { Rows } from './rows.ts';
 
 const MIB = 1024 * 1024;
-const DAY_MS = 86_400_000;
-const EARLIEST_MS = Date.UTC(2000, 0, 1);
 /** The estimated memory of a cell, without its text or bytes. */
 const CELL_BYTES = 16;
 /** The rows in memory become row groups at this size. */
@@ -30,6 +29,7 @@ interface RowGroup {
 
 export class DayFiles {
   readonly #rows: Rows;
+  readonly #days: RowDays;
   readonly #columns: readonly FileColumn[];
   /** By the days since 1970, like `#rowGroups`. */
   readonly #files = new Map<number, { readonly output: Output; readonly writer: ParquetWriter }>();
@@ -40,6 +40,7 @@ export class DayFiles {
 
   constructor(layout: Layout) {
     this.#rows = new Rows(layout);
+    this.#days = new RowDays(layout);
     this.#columns = fileColumnsOf(layout);
   }
 
@@ -62,18 +63,21 @@ export class DayFiles {
     isRehearsal: boolean,
   ): number {
     const rowsByDay = new Map<number, Cell[][]>();
-    let [day, rowCount, rowBytes] = [0, 0, 0];
+    let [recordCount, rowCount, rowBytes] = [0, 0, 0];
     const onRow = (row: Cell[]): void => {
+      const day = this.#days.dayOf(row);
       (rowsByDay.get(day) ?? rowsByDay.getOrInsert(day, [])).push(row);
       rowCount++;
       for (const cell of row)
         rowBytes +=
           CELL_BYTES + (typeof cell === 'string' || typeof cell === 'object' ? (cell?.length ?? 0) : 0);
-      if (rowBytes > EXPANSION_BYTES_MAX + 4 * byteLength || rowsByDay.size * row.length > CHUNKS_MAX)
-        throw tooLarge();
+      // A record that is alone may have any number of days, which `lateness` bounds.
+      const hasTooManyDays = recordCount > 1 && rowsByDay.size * row.length > CHUNKS_MAX;
+      if (hasTooManyDays || rowBytes > EXPANSION_BYTES_MAX + 4 * byteLength) throw tooLarge();
     };
     for (const record of records) {
-      day = dayOf(record);
+      recordCount++;
+      this.#days.moveTo(record);
       this.#rows.forEach(record, source, onRow);
     }
     if (isRehearsal) return rowCount;
@@ -140,10 +144,4 @@ export class DayFiles {
 
 function tooLarge(): RecordRejected {
   return new RecordRejected('The rows of the record exceed 16 MiB.', undefined, 'the rows are too large');
-}
-
-/** A device whose clock is not set, or is far ahead, would hide its readings in a day that nobody queries. */
-function dayOf({ timestampMs, arrivalMs = timestampMs }: SinkRecord): number {
-  const isPlausible = timestampMs >= EARLIEST_MS && timestampMs <= arrivalMs + DAY_MS;
-  return Math.floor((isPlausible ? timestampMs : arrivalMs) / DAY_MS);
 }

@@ -13,14 +13,16 @@ const YOUNG_GENERATION_MB = 8;
 
 export class Encoder {
   isFull = false;
-  readonly #layout: Layout;
+  #layout: Layout | undefined;
   #thread: { readonly worker: Worker; readonly ended: AbortSignal } | undefined;
   /** Whether the thread may hold rows. It is then never replaced, so that its failure cannot lose them unnoticed. */
   #isInUse = false;
   #idleTimer: NodeJS.Timeout | undefined;
 
-  constructor({ columns, rowsFrom, timeZone }: Layout) {
-    this.#layout = { columns, rowsFrom, timeZone };
+  /** Must precede the first records. Another layout drops the records that were added. */
+  use(layout: Layout): void {
+    if (layout !== this.#layout) this.close();
+    this.#layout = layout;
   }
 
   /**

@@ -215,8 +215,9 @@ export class Rows {
         text = document?.textAt(path, field, type === 'string') ?? null;
       }
     }
+    const cellType = type === 'timestamp' && !this.#layout.hasNanoseconds ? 'timestamp(us)' : type;
     try {
-      return text === null ? null : cellOf(text, type, this.#zone, record.timestampMs);
+      return text === null ? null : cellOf(text, cellType, this.#zone, record.timestampMs);
     } catch (error) {
       if (!(error instanceof Misfit)) throw error;
       const summary = `a value does not fit the ${type} column "${name}"`;

@@ -16,13 +16,16 @@ import type {
 } from '../../writer.ts';
 import { Archive } from './archive.ts';
 import type { Cell } from './cells.ts';
-import { type FileType, fileColumnsOf } from './columns.ts';
+import { type FileType, fileColumnsOf, UNITS_PER_MS } from './columns.ts';
 import { Encoder } from './encoder.ts';
 import { Journal } from './journal.ts';
+import { describeDays } from './row-days.ts';
 import { Rows } from './rows.ts';
 
 const PREVIEW_ROWS_MAX = 10;
 const PREVIEW_LENGTH_MAX = 200;
+const NANOSECONDS_NOTE =
+  'Its timestamps have nanoseconds, which Spark cannot read. Another url gets microseconds.';
 
 export class ParquetWriter implements SinkWriter {
   /** The objects of a larger batch outlive the young generation, and cause full collections in both threads. */
@@ -31,15 +34,12 @@ export class ParquetWriter implements SinkWriter {
   readonly usesMqttTopic = true;
   readonly files: FileTarget;
   readonly #context: WriterContext;
-  readonly #target: ParquetTarget;
   readonly #archive: Archive;
-  readonly #encoder: Encoder;
+  readonly #encoder = new Encoder();
 
   constructor(context: WriterContext, target: ParquetTarget, store: ObjectStore) {
     this.#context = context;
-    this.#target = target;
     this.#archive = new Archive(context, target, store);
-    this.#encoder = new Encoder(target);
     this.usesKeyFields = target.columns.some(({ from }) => from.part === 'key' && from.path.length > 0);
     this.files = {
       location: hash('sha256', `${target.endpoint ?? ''} ${target.url}`).slice(0, 12),
@@ -59,6 +59,7 @@ export class ParquetWriter implements SinkWriter {
     const [archive, encoder] = [this.#archive, this.#encoder];
     const isKnown = cursor.location === this.files.location;
     await archive.claim(isKnown || this.#context.hasUsed(this.files.location), signal);
+    encoder.use(archive.layout);
     const journal = new Journal(archive, source);
     const last = await journal.read(signal);
     if (isKnown && last === undefined)
@@ -102,13 +103,18 @@ export class ParquetWriter implements SinkWriter {
 
   async test(signal: AbortSignal): Promise<string> {
     const isClaimed = await this.#archive.test(this.#context.hasUsed(this.files.location), signal);
-    return `${this.#archive.url} is writable, and ${isClaimed ? 'belongs to this sink' : 'no other sink uses it'}.`;
+    const { url, layout } = this.#archive;
+    return [
+      `${url} is writable, and ${isClaimed ? 'belongs to this sink' : 'no other sink uses it'}.`,
+      describeDays(layout),
+      ...(layout.hasNanoseconds ? [NANOSECONDS_NOTE] : []),
+    ].join(' ');
   }
 
   async preview(source: SourcePartition, record: SinkRecord): Promise<SinkTestRecord['rows']> {
-    const columns = fileColumnsOf(this.#target);
+    const columns = fileColumnsOf(this.#archive.layout);
     const rows: SinkTestRecord['rows'] = [];
-    new Rows(this.#target).forEach(
+    new Rows(this.#archive.layout).forEach(
       record,
       source,
       (row) => {
@@ -134,7 +140,8 @@ function previewOf(cell: Cell, type: FileType): string | null {
       PREVIEW_LENGTH_MAX,
     );
   }
-  const timeMs = Number(cell) / (type === 'timestamp' ? 1e6 : 1);
-  const isTime = type.startsWith('timestamp') && Math.abs(timeMs) <= DATE_MS_MAX;
+  const unitsPerMs = UNITS_PER_MS[type];
+  const timeMs = unitsPerMs === undefined ? Number.NaN : Number(BigInt(cell) / unitsPerMs);
+  const isTime = Math.abs(timeMs) <= DATE_MS_MAX;
   return isTime ? new Date(timeMs).toISOString() : String(cell).slice(0, PREVIEW_LENGTH_MAX);
 }
