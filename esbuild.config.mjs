@@ -8,6 +8,7 @@ import { build, transform } from 'esbuild';
 
 /** Loaded from node_modules: packages with native code, and large ones that few commands need. */
 const EXTERNAL = [
+  '@aws-sdk/credential-provider-node',
   '@bufbuild/protobuf',
   '@grpc/grpc-js',
   '@grpc/proto-loader',

@@ -6,7 +6,10 @@ import { LongestFirst } from './test/longest-first.ts';
 import { selectTiers, TIERS, type Tier } from './test/tiers.ts';
 
 const common = {
-  env: { POLYLOG_TEST_OVERWRITE: process.env['POLYLOG_TEST_OVERWRITE'] ?? '1' },
+  env: {
+    POLYLOG_TEST_OVERWRITE: process.env['POLYLOG_TEST_OVERWRITE'] ?? '1',
+    AWS_EC2_METADATA_DISABLED: 'true',
+  },
   hookTimeout: 60_000,
   // The default of one second would make every wait a timed test.
   expect: { poll: { timeout: 15_000 } },

@@ -17,6 +17,8 @@ export const FEATURE_LEVELS = {
   'customer-names': 11,
   /** An older node refuses a device list with the warning `silent` or a last message, and cannot order by that. */
   'device-activity': 12,
+  /** An older node refuses a sink's view with `files`. */
+  'sink-file-times': 12,
 } as const satisfies Record<string, number>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;

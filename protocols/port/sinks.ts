@@ -92,6 +92,7 @@ export interface ParquetTarget extends TargetConnection, Pick<PostgresTarget, 'r
   readonly addressing: string | undefined;
   readonly oldVersions: 'keep' | 'delete' | undefined;
   readonly region: string | undefined;
+  readonly credentials: 'keys' | 'aws' | undefined;
   readonly accessKeyId: string | undefined;
   readonly secretAccessKey: string | undefined;
   readonly sessionToken: string | undefined;
@@ -149,6 +150,7 @@ export interface SinkView {
   readonly partitions: number;
   readonly lag: number | null;
   readonly waiting: number;
+  readonly files?: SinkFiles;
   readonly written: number;
   readonly deadLettered: number;
   readonly skipped: number;
@@ -163,6 +165,12 @@ export interface SinkView {
   readonly failures: number;
   readonly lastError: { readonly message: string; readonly atMs: number } | null;
   readonly lastRejection: SinkRejection | null;
+}
+
+export interface SinkFiles {
+  readonly lastAtMs: number | null;
+  readonly nextAtMs: number | null;
+  readonly warning: string | null;
 }
 
 export interface SinkFlushState {

@@ -24,3 +24,8 @@ export function bridgeState({ state, held, retrying, refusedFilters }: BridgeCon
 export function sinkState({ state, partitions, unmatchedTopics }: SinkCondition) {
   return state === 'running' && (partitions === 0 || unmatchedTopics?.length) ? 'topic missing' : state;
 }
+
+/** Introduces the last error of a sink that has no current one. A paused sink has not shown that its target works. */
+export function lastErrorLabel({ state }: SinkCondition): string {
+  return state === 'running' ? 'Recovered from an error' : 'Last error';
+}

@@ -9,6 +9,8 @@ export function openSinkStore(config: BrokerConfig, target: ParquetTarget, timeo
   return openTarget(target.url, {
     ...target,
     isArchive: true,
+    // A sink deletes only its own state, whose old versions would be hidden copies of its files.
+    oldVersions: target.oldVersions ?? 'delete',
     timeoutMs,
     ca: ca && [ca].flat().join('\n'),
     localDirectories: localDirectoriesOf(config),

@@ -28,9 +28,12 @@ export const s3Keys = {
   }),
   old_versions: z.enum(['keep', 'delete']).optional().meta({
     description:
-      'S3: whether pruning leaves objects in a versioned bucket as old versions. Unset: it does, with a warning.',
+      'S3: whether deleted objects stay in a versioned bucket. Unset: a backup keeps them and warns, and a sink deletes them.',
   }),
   region: z.string().min(1).optional().meta({ description: "S3: the bucket's region." }),
+  credentials: z.enum(['keys', 'aws']).optional().meta({
+    description: 'S3: `"aws"` uses an [AWS role](../operations/backup.md#aws-roles). Unset: the keys below.',
+  }),
   access_key_id: secret('S3: the ID of the access key.'),
   secret_access_key: secret('S3: the secret of the access key.'),
   session_token: secret('S3: the token of temporary credentials.'),
@@ -81,6 +84,7 @@ export interface BackupLocation {
   readonly addressing?: string | undefined;
   readonly oldVersions?: 'keep' | 'delete' | undefined;
   readonly region?: string | undefined;
+  readonly credentials?: 'keys' | 'aws' | undefined;
   readonly accessKeyId?: string | undefined;
   readonly secretAccessKey?: string | undefined;
   readonly sessionToken?: string | undefined;
@@ -127,8 +131,17 @@ export function* s3Rules(
     yield violation('region', 'is missing', `set it for AWS, or ${endpointKey} for another server`);
   if (section.addressing !== undefined && section.endpoint === undefined)
     yield violation('addressing', `applies only to ${endpointKey}`, 'remove it');
-  for (const key of ['access_key_id', 'secret_access_key'] as const)
-    if (section[key] === undefined) yield violation(key, 'is missing', 'an s3:// URL needs explicit keys');
+  for (const key of ['access_key_id', 'secret_access_key', 'session_token'] as const) {
+    if (section.credentials === 'aws') {
+      if (section[key] !== undefined)
+        yield violation(key, 'cannot be used with credentials = "aws"', 'remove one');
+    } else if (section[key] === undefined && key !== 'session_token')
+      yield violation(
+        key,
+        'is missing',
+        'an s3:// URL needs explicit keys, or credentials = "aws" for a role',
+      );
+  }
 }
 
 export function resolveS3(section: S3Settings) {
@@ -137,6 +150,7 @@ export function resolveS3(section: S3Settings) {
     addressing: section.addressing,
     oldVersions: section.old_versions,
     region: section.region,
+    credentials: section.credentials,
     accessKeyId: section.access_key_id,
     secretAccessKey: section.secret_access_key,
     sessionToken: section.session_token,

@@ -190,6 +190,7 @@ export const METRICS = {
     'Offsets that the sink has yet to read, unless they wait for a file; 0 on nodes that do not run it',
     'sink',
   ),
+  sink_last_file_timestamp_seconds: gauge("Unix time of a Parquet sink's last file", 'sink'),
   sink_waiting_records: gauge(
     "Offsets that wait for a Parquet sink's next file, which is not due yet",
     'sink',

@@ -147,6 +147,7 @@ const CONDITIONS: Record<string, string> = {
   'sink-dropping':
     'A sink has [given up](../guides/sinks.md#given-up-records), lost or dead-lettered records. Dismiss them',
   'sink-paused': 'A sink is [paused](../guides/sinks.md#operating-sinks)',
+  'sink-old-versions': 'A Parquet sink may not delete the hidden copies in its versioned bucket',
   'sink-topic-missing': "A name or prefix in a sink's `topics` selects no topic",
   'sparkplug-births-failing':
     '[Sparkplug births](../guides/schemas.md#sparkplug-b) could not be stored in the last minute',

@@ -60,7 +60,7 @@ export class Child {
     this.command = [program, ...args].join(' ');
     this.#process = spawn(program, args, {
       cwd: options.workingDirectory,
-      env: { ...process.env, ...options.environment },
+      env: { ...process.env, AWS_EC2_METADATA_DISABLED: 'true', ...options.environment },
       stdio: ['pipe', 'pipe', 'pipe'],
     });
     running.set(this.#process, this);

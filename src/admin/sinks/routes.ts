@@ -1,6 +1,7 @@
 // Routes that list, test, flush, pause, reset, release and delete sinks.
 
 import * as z from 'zod';
+import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type { SinkHold, SinkPosition } from '../../../protocols/port/index.ts';
 import { cursorResetBody, cursorResetResult, resetCursors, selectTopics } from '../groups/cursor-reset.ts';
 import { partitionKey, RESET_BODY_BYTES_MAX } from '../groups/reset-target.ts';
@@ -35,6 +36,21 @@ const sinkSchema = z
     waiting: count.meta({
       description: "The part of `lag` that waits for a Parquet sink's next file, which is not due yet.",
     }),
+    files: z
+      .strictObject({
+        lastAtMs: count
+          .nullable()
+          .meta({ description: 'When the last file was written. Null if none is known.' }),
+        nextAtMs: count.nullable().meta({
+          description: 'When the next file is due. Null if no record waits, or the sink is not running.',
+        }),
+        warning: z
+          .string()
+          .nullable()
+          .meta({ description: 'A fault of the target that does not stop the sink.' }),
+      })
+      .optional()
+      .meta({ description: 'Present once a Parquet sink has started.' }),
     written: count,
     deadLettered: count.meta({
       description:
@@ -246,8 +262,9 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     },
     handler: ({ principal, query }) => {
       requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
-      const items = (target.sinks?.list() ?? []).map(({ lastRejection, ...sink }) => ({
+      const items = (target.sinks?.list() ?? []).map(({ lastRejection, files, ...sink }) => ({
         ...sink,
+        ...(files && allowsFeature(hub.cluster, 'sink-file-times') && { files }),
         // The target's reason can quote the record.
         lastRejection:
           lastRejection && hub.access.allows(principal, 'read', 'topic', lastRejection.topic)

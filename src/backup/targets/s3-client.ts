@@ -1,4 +1,4 @@
-// Signed requests to one S3 bucket. Only the given keys are used: no profiles, no instance metadata and no redirects.
+// Signed requests to one S3 bucket. It follows no redirect, and asks no credential service unless `credentials` says so.
 import { createHash } from 'node:crypto';
 import http from 'node:http';
 import https from 'node:https';
@@ -7,6 +7,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import aws4 from 'aws4';
 import { connectAttempts } from '../../../protocols/net/connect-attempts.ts';
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
+import { AwsRole } from './aws-role.ts';
+import { errorCodeOf } from './s3-xml.ts';
 import {
   DEFAULT_TIMEOUT_MS,
   OBJECT_BYTES_MAX,
@@ -22,6 +24,8 @@ const QUICK_RETRIES = 2;
 const PARTIAL_BYTES_MIN = 1024;
 /** 409 reports a concurrent conditional write. */
 const RETRIED_STATUSES = [408, 409, 429, 500, 502, 503, 504];
+/** With these, S3 refuses credentials that have expired or were revoked. */
+const STALE_CREDENTIALS = ['ExpiredToken', 'TokenRefreshRequired', 'InvalidToken', 'InvalidAccessKeyId'];
 const HASH_SLICE_BYTES = 256 * 1024;
 /** S3 refuses signatures that are 15 minutes off. */
 const CLOCK_SKEW_MS_MAX = 5 * 60_000;
@@ -78,7 +82,7 @@ export function bucketUrl(bucket: string, { endpoint, region, addressing = 'path
 export class S3Client {
   readonly url: URL;
   readonly #region: string;
-  readonly #credentials: aws4.Credentials;
+  readonly #credentials: aws4.Credentials | AwsRole;
   readonly #timeoutMs: number;
   readonly #agent: http.Agent;
   /** The server's time minus the local time, once a request was refused for it. */
@@ -90,16 +94,13 @@ export class S3Client {
 
   /** @throws TargetError invalid */
   constructor(bucket: string, options: TargetOptions) {
-    const { accessKeyId, secretAccessKey, sessionToken, ca } = options;
+    const { ca } = options;
     this.url = bucketUrl(bucket, options);
-    if (!accessKeyId || !secretAccessKey)
-      throw new TargetError('invalid', 'an S3 target needs an access key ID and a secret access key');
-    if (/[^!-~]/.test(accessKeyId + (sessionToken ?? '')))
-      throw new TargetError('invalid', 'the S3 access key ID and session token must be ASCII without spaces');
-    this.#credentials = { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) };
     this.#retries = { retryMs: options.retryMs, onRetry: options.onRetry };
     this.#region = options.region ?? 'us-east-1';
     this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    this.#credentials =
+      options.credentials === 'aws' ? new AwsRole(this.#region, this.#timeoutMs) : keysOf(options);
     const agentOptions = { keepAlive: true, ...connectAttempts(this.#timeoutMs) };
     this.#agent =
       this.url.protocol === 'https:'
@@ -117,13 +118,17 @@ export class S3Client {
       signal?.throwIfAborted();
       if (this.#isClosed) throw new TargetError('unavailable', `the connection to ${this.url} is closed`);
       try {
-        const response = await this.#exchange({ ...request, headers }, signal);
+        const source = this.#credentials;
+        const credentials = source instanceof AwsRole ? await source.credentials(signal) : source;
+        const response = await this.#exchange({ ...request, headers }, credentials, signal);
         const { status } = response;
         this.#hasAnswered = true;
         const offsetMs = Date.parse(response.headers.date ?? '') - Date.now();
         const isSkewed = status === 403 && Math.abs(offsetMs - this.#clockOffsetMs) > CLOCK_SKEW_MS_MAX;
         if (isSkewed) this.#clockOffsetMs = offsetMs;
-        const isTemporary = isSkewed || RETRIED_STATUSES.includes(status);
+        const isStale = source instanceof AwsRole && refusesCredentials(request, response);
+        if (isStale) source.forget();
+        const isTemporary = isSkewed || isStale || RETRIED_STATUSES.includes(status);
         if (!isTemporary || (attempt >= QUICK_RETRIES && !isPatient()))
           return { ...response, isRetry: attempt > 0 };
         reason = `${this.url} answered with HTTP ${status}`;
@@ -147,6 +152,7 @@ export class S3Client {
 
   #exchange(
     { method, path, headers, body }: S3Request,
+    credentials: aws4.Credentials,
     signal: AbortSignal | undefined,
   ): Promise<Omit<S3Response, 'isRetry'>> {
     const date = new Date(Date.now() + this.#clockOffsetMs).toISOString().replace(/[:-]|\.\d+/g, '');
@@ -159,7 +165,7 @@ export class S3Client {
         path: this.url.pathname + path,
         headers: { ...headers, 'X-Amz-Date': date },
       },
-      this.#credentials,
+      credentials,
     );
     const options = { method, path: signed.path, headers: signed.headers, agent: this.#agent, signal };
     return new Promise((resolve, reject) => {
@@ -195,6 +201,23 @@ export class S3Client {
       request.end(body);
     });
   }
+}
+
+/** @throws TargetError invalid */
+function keysOf({ accessKeyId, secretAccessKey, sessionToken }: TargetOptions): aws4.Credentials {
+  if (!accessKeyId || !secretAccessKey)
+    throw new TargetError('invalid', 'an S3 target needs an access key ID and a secret access key');
+  if (/[^!-~]/.test(accessKeyId + (sessionToken ?? '')))
+    throw new TargetError('invalid', 'the S3 access key ID and session token must be ASCII without spaces');
+  return { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) };
+}
+
+/** The response to a HEAD has no error code. */
+function refusesCredentials(
+  { method }: S3Request,
+  { status, body }: Pick<S3Response, 'status' | 'body'>,
+): boolean {
+  return method === 'HEAD' ? status === 400 : status >= 400 && STALE_CREDENTIALS.includes(errorCodeOf(body));
 }
 
 function failureOf({ method }: Pick<S3Request, 'method'>, message: string): TargetError {

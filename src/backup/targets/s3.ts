@@ -18,6 +18,8 @@ import {
 const FULL_PATTERN = /StorageFull|Quota|CapExceeded/;
 /** Only a repeated upload gives an object a second version. */
 const VERSIONS_MAX = 10;
+/** AWS refuses to delete a version with 403, and MinIO a locked one with 400. */
+const VERSION_REFUSALS = [400, 403, 405, 501];
 const ADVICE = new Map([
   ['NoSuchBucket', 'create the bucket'],
   ['InvalidAccessKeyId', 'check the access key ID'],
@@ -30,16 +32,17 @@ const ADVICE = new Map([
 
 export class S3Target implements BackupTarget {
   readonly #client: S3Client;
+  hasKeptVersion = false;
   /** Empty, or ending with `/`. */
   readonly #prefix: string;
   #acceptsConditions = true;
-  readonly #requiresConditions: boolean;
+  readonly #isArchive: boolean;
   readonly #versions: Pick<TargetOptions, 'oldVersions' | 'onVersionKept'>;
 
   /** @throws TargetError invalid */
   constructor(url: URL, options: TargetOptions) {
     this.#client = new S3Client(url.hostname, options);
-    this.#requiresConditions = options.isArchive === true;
+    this.#isArchive = options.isArchive === true;
     this.#versions = { oldVersions: options.oldVersions, onVersionKept: options.onVersionKept };
     const prefix = url.pathname.replace(/^\/|\/$/g, '');
     if (prefix !== '' && !isKey(prefix))
@@ -55,12 +58,12 @@ export class S3Target implements BackupTarget {
     checkSize(key, body.length);
     const exists = new TargetError('exists', `object ${key} already exists in ${this.#location}`);
     // Some servers accept If-None-Match and ignore it. A sink detects them by writing an object twice.
-    if (!this.#requiresConditions && (await this.#head(key, signal))) throw exists;
+    if (!this.#isArchive && (await this.#head(key, signal))) throw exists;
     const request = { method: 'PUT', path: this.#pathOf(key), body } as const;
     let response = this.#acceptsConditions
       ? await this.#client.send({ ...request, headers: { 'If-None-Match': '*' } }, signal)
       : undefined;
-    if (response?.status === 501 && this.#requiresConditions)
+    if (response?.status === 501 && this.#isArchive)
       throw new TargetError(
         'invalid',
         `${this.#location} refuses If-None-Match; use a server with conditional writes`,
@@ -108,9 +111,12 @@ export class S3Target implements BackupTarget {
       if (head === undefined) return;
       const version = head.headers['x-amz-version-id'];
       if (typeof version !== 'string') break;
-      await this.#delete(key, `?versionId=${encodeURIComponent(version)}`, signal);
+      const response = await this.#sendDelete(key, `?versionId=${encodeURIComponent(version)}`, signal);
+      // Object Lock, or a key without that right, must not stop a sink.
+      if (this.#isArchive && VERSION_REFUSALS.includes(response.status)) break;
+      this.#checkDeletion(key, response);
     }
-    await this.#delete(key, '', signal);
+    this.#checkDeletion(key, await this.#sendDelete(key, '', signal));
   }
 
   async close(): Promise<void> {
@@ -126,11 +132,15 @@ export class S3Target implements BackupTarget {
     return (this.#prefix + key).split('/').map(encodeURIComponent).join('/');
   }
 
-  async #delete(key: string, query: string, signal?: AbortSignal): Promise<void> {
-    const response = await this.#client.send({ method: 'DELETE', path: this.#pathOf(key) + query }, signal);
+  #sendDelete(key: string, query: string, signal?: AbortSignal): Promise<S3Response> {
+    return this.#client.send({ method: 'DELETE', path: this.#pathOf(key) + query }, signal);
+  }
+
+  #checkDeletion(key: string, response: S3Response): void {
     if (response.status >= 300 && !['NoSuchKey', 'NoSuchVersion'].includes(errorCodeOf(response.body)))
       throw this.#errorOf(response, `deleting ${key}`);
-    if (response.headers['x-amz-delete-marker'] === 'true') this.#versions.onVersionKept?.();
+    this.hasKeptVersion = response.headers['x-amz-delete-marker'] === 'true';
+    if (this.hasKeptVersion) this.#versions.onVersionKept?.();
   }
 
   /** Undefined if the object or its bucket does not exist. */

@@ -31,6 +31,8 @@ export interface BackupTarget {
   list(prefix: string, signal?: AbortSignal, after?: string): AsyncIterable<StoredObject>;
   /** Succeeds if the object does not exist. */
   delete(key: string, signal?: AbortSignal): Promise<void>;
+  /** Whether the last object that was deleted remains as an old version. */
+  readonly hasKeptVersion?: boolean;
   /** Fails the calls in progress. It does not wait for the target. */
   close(): Promise<void>;
 }
@@ -38,7 +40,8 @@ export interface BackupTarget {
 export interface TargetOptions {
   /**
    * For a sink's files. A `put` then fails with `invalid` unless the store itself prevents overwriting, even by a concurrent
-   * writer. New files and folders take the group and read permissions of a target directory.
+   * writer. New files and folders take the group and read permissions of a target directory. A version that may not be
+   * deleted stays.
    */
   readonly isArchive?: boolean | undefined;
   /** How long the target may make no progress before a call fails. */
@@ -61,6 +64,8 @@ export interface TargetOptions {
   readonly retryMs?: number | undefined;
   /** S3: called when a request needs more than three attempts. */
   readonly onRetry?: ((reason: string) => void) | undefined;
+  /** S3: `aws` takes the credentials from AWS's provider chain, instead of the keys below. */
+  readonly credentials?: 'keys' | 'aws' | undefined;
   readonly accessKeyId?: string | undefined;
   readonly secretAccessKey?: string | undefined;
   readonly sessionToken?: string | undefined;

@@ -1,5 +1,5 @@
 import type { SinkTestRecord } from '../../../protocols/port/index.ts';
-import { sinkState } from '../../admin/forwarder-states.ts';
+import { lastErrorLabel, sinkState } from '../../admin/forwarder-states.ts';
 import type { GivenUpCount, SinkGivenUp } from '../../admin/sinks/given-up-routes.ts';
 import type { SinkFlush, SinkItem, SinkRelease, SinkTest } from '../../admin/sinks/routes.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
@@ -208,12 +208,15 @@ function triedRecordsText(records: readonly SinkTestRecord[], columns: Parameter
 }
 
 function* notesOf(sink: SinkItem): Generator<string> {
-  const { partitions, topics, error, lastError, lastRejection: rejection } = sink;
+  const { partitions, topics, files, error, lastError, lastRejection: rejection } = sink;
   const unmatched = partitions === 0 ? topics : (sink.unmatchedTopics ?? []);
   if (unmatched.length > 0) yield `No topic matches ${unmatched.join(', ')} yet.`;
   if (error !== null) yield error;
   else if (lastError !== null)
-    yield `Last error, at ${new Date(lastError.atMs).toISOString()}: ${lastError.message}`;
+    yield `${lastErrorLabel(sink)}, at ${new Date(lastError.atMs).toISOString()}: ${lastError.message}`;
+  if (files?.warning) yield files.warning;
+  if (files?.lastAtMs) yield `The last file was written at ${new Date(files.lastAtMs).toISOString()}.`;
+  if (files?.nextAtMs) yield `The next file is due at ${new Date(files.nextAtMs).toISOString()}.`;
   if (sink.waiting) yield `Records that wait for the next file: ${sink.waiting}.`;
   if (sink.held > 0) yield `Rejected records that are held: ${sink.held}.`;
   if (sink.givenUp) yield `Skipped records that can be sent again: ${sink.givenUp}.`;

@@ -27,6 +27,7 @@ Examples:
   polylog backups verify s3://backups/hub --region eu-west-1 --key-file backup.key
 
 S3 keys are read from POLYLOG_BACKUP_ACCESS_KEY_ID, POLYLOG_BACKUP_SECRET_ACCESS_KEY and POLYLOG_BACKUP_SESSION_TOKEN.
+POLYLOG_BACKUP_CREDENTIALS=aws uses an AWS role instead.
 `;
 const URL_HELP = 'file:///DIRECTORY or s3://BUCKET/PREFIX';
 

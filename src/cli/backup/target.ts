@@ -40,6 +40,7 @@ export async function withRepository(
       addressing: flags.addressing ?? variable('ADDRESSING'),
       oldVersions: flags.allVersions ? ('delete' as const) : undefined,
       region: flags.region ?? variable('REGION'),
+      credentials: variable('CREDENTIALS') === 'aws' ? ('aws' as const) : undefined,
       accessKeyId: variable('ACCESS_KEY_ID'),
       secretAccessKey: variable('SECRET_ACCESS_KEY'),
       sessionToken: variable('SESSION_TOKEN'),
@@ -48,9 +49,9 @@ export async function withRepository(
       io.err(`polylog: the key file ${location.keyFile} does not exist\n`);
       return EXIT.failed;
     }
-    if (/^s3:/i.test(url) && !(location.accessKeyId && location.secretAccessKey)) {
+    if (/^s3:/i.test(url) && !location.credentials && !(location.accessKeyId && location.secretAccessKey)) {
       io.err(
-        'polylog: an s3:// URL needs POLYLOG_BACKUP_ACCESS_KEY_ID and POLYLOG_BACKUP_SECRET_ACCESS_KEY\n',
+        'polylog: an s3:// URL needs POLYLOG_BACKUP_ACCESS_KEY_ID and POLYLOG_BACKUP_SECRET_ACCESS_KEY, or POLYLOG_BACKUP_CREDENTIALS=aws for a role\n',
       );
       return EXIT.usage;
     }

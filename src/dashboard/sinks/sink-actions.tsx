@@ -1,7 +1,9 @@
 import { useState } from 'preact/hooks';
-import type { SinkTest, TriedRecord } from '../../admin/sinks/routes.ts';
+import type { SinkFlush, SinkTest, TriedRecord } from '../../admin/sinks/routes.ts';
 import { path, query } from '../api/client.ts';
+import { plural } from '../format/numbers.ts';
 import { nameOf } from '../queues/undelivered.tsx';
+import { Confirm } from '../ui/confirm.tsx';
 import { Form } from '../ui/form.tsx';
 import { type Column, Table } from '../ui/table.tsx';
 
@@ -11,6 +13,29 @@ interface Props {
 }
 
 type Row = TriedRecord['rows'][number];
+
+export function FlushSink({ sink }: Pick<Props, 'sink'>) {
+  const url = path`sinks/${sink}:flush`;
+  return (
+    <Confirm<undefined, SinkFlush>
+      label="Flush"
+      title={`Flush ${sink}`}
+      kind="quiet"
+      onConfirm={async (commit) => {
+        let result = await commit<SinkFlush>('POST', url);
+        while (!result.isStored) result = await commit<SinkFlush>('POST', `${url}?wait=again`);
+        return result;
+      }}
+      report={({ rejected }) =>
+        rejected === 0
+          ? 'The records that were waiting are stored.'
+          : `The sink rejected ${plural(rejected, 'record')}, and stored the others.`
+      }
+    >
+      The sink writes the waiting records to files now.
+    </Confirm>
+  );
+}
 
 export function TestSink({ sink, close }: Props) {
   const [result, setResult] = useState<SinkTest>();

@@ -1,4 +1,4 @@
-import { sinkState } from '../../admin/forwarder-states.ts';
+import { lastErrorLabel, sinkState } from '../../admin/forwarder-states.ts';
 import type { SinkItem } from '../../admin/sinks/routes.ts';
 import { path } from '../api/client.ts';
 import { ResetCursors } from '../consumers/reset-offsets.tsx';
@@ -11,7 +11,7 @@ import { PagedTable } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
 import { Release, Review } from './rejected.tsx';
-import { TestSink } from './sink-actions.tsx';
+import { FlushSink, TestSink } from './sink-actions.tsx';
 
 const TONES = {
   waiting: 'bad',
@@ -65,7 +65,7 @@ const COLUMNS: Column<SinkItem>[] = [
   { title: '', class: 'buttons', cell: (sink) => <Actions {...sink} /> },
 ];
 
-function Actions({ name, state, held = 0 }: SinkItem) {
+function Actions({ name, kind, state, held = 0 }: SinkItem) {
   const url = path`sinks/${name}`;
   return (
     <>
@@ -89,6 +89,7 @@ function Actions({ name, state, held = 0 }: SinkItem) {
           The sink sends nothing until it is resumed, even after a restart. Its records wait in the log.
         </Confirm>
       )}
+      {kind === 'parquet' && state !== 'paused' && <FlushSink sink={name} />}
       <Action label="Test" title={`Test ${name}`} kind="quiet">
         {(close) => <TestSink sink={name} close={close} />}
       </Action>
@@ -156,6 +157,7 @@ function Undelivered({ held = 0, deadLettered, skipped, lost, looped = 0 }: Sink
 function State(sink: SinkItem) {
   const {
     sinceMs,
+    files,
     error,
     lastError,
     lastRejection: rejection,
@@ -176,9 +178,12 @@ function State(sink: SinkItem) {
         </div>
       )}
       {error !== null && <div class="wrap">{error}</div>}
+      {files?.warning && <div class="wrap">{files.warning}</div>}
+      {files?.lastAtMs && <div class="muted wrap">Last file: {formatTime(files.lastAtMs)}</div>}
+      {files?.nextAtMs && <div class="muted wrap">Next file: {formatTime(files.nextAtMs)}</div>}
       {error === null && lastError && (
         <div class="muted wrap">
-          Last error, {formatTime(lastError.atMs)}: {lastError.message}
+          {lastErrorLabel(sink)}, {formatTime(lastError.atMs)}: {lastError.message}
         </div>
       )}
       {rejection && (

@@ -33,6 +33,8 @@ export interface Cursor {
   readonly deadLetters?: number;
   /** Identifies the directory or prefix that has this partition's cursor. If it no longer has, its mount may be missing. */
   readonly location?: string;
+  /** When the partition's last file was written. */
+  readonly fileAtMs?: number;
 }
 
 export type CursorChange = readonly [

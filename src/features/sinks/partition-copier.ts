@@ -80,6 +80,8 @@ const MAY_REPEAT =
 export class PartitionCopier {
   readonly partition: Partition;
   readonly undelivered: Undelivered;
+  /** See {@link Cursor.fileAtMs}. */
+  fileAtMs: number | undefined;
   readonly #context: CopierContext;
   readonly #destination: Destination;
   readonly #sender: BatchSender;
@@ -91,7 +93,7 @@ export class PartitionCopier {
   /** While files are open, the offset of their first record. `#offset` is then ahead of the cursor. */
   #filesOffset: number | undefined;
   /** The last files whose commit failed. The target's cursor shows whether it took effect. */
-  #unconfirmed: { readonly nextOffset: number; readonly tally: Tally } | undefined;
+  #unconfirmed: { readonly nextOffset: number; readonly tally: Tally; readonly hasRows: boolean } | undefined;
   /** The records below this offset that were given up for such files have their dead letters, and are counted. */
   #reportedEnd = 0;
   /** See {@link Cursor.location}. */
@@ -144,6 +146,7 @@ export class PartitionCopier {
     this.#startOffset = Math.min(cursor.start ?? assumedStart, cursor.offset);
     this.#schedule = writer.files && new FileSchedule(hub, partition, options.lingerMs);
     this.#location = cursor.location;
+    this.fileAtMs = cursor.fileAtMs;
     this.#destination = context.destinationOf(partition);
     this.#sender = new BatchSender({
       clock: hub.clock,
@@ -160,6 +163,7 @@ export class PartitionCopier {
       offset: this.#filesOffset ?? this.#offset,
       start: this.#startOffset,
       ...(this.#location !== undefined && { location: this.#location }),
+      ...(this.fileAtMs !== undefined && { fileAtMs: this.fileAtMs }),
       ...(this.#isReset && { isReset: true }),
       ...(this.#restore > 0 && { restore: this.#restore }),
       ...(this.#storesTargetMax && { targetMax: this.#targetOffsetMax }),
@@ -185,6 +189,11 @@ export class PartitionCopier {
     const isWaiting =
       this.#failure === undefined && this.#filesOffset === undefined && this.#schedule?.waitMs(this.#offset);
     return isWaiting ? lagFrom(partition, this.#offset, partition.lastStableOffset) : 0;
+  }
+
+  /** The time until the next file is due. Undefined if no record waits. */
+  get fileWaitMs(): number | undefined {
+    return this.#schedule?.waitMs(this.cursor.offset);
   }
 
   /** The undelivered records, once the topic has been deleted. */
@@ -463,7 +472,7 @@ export class PartitionCopier {
       if (nextOffset > startOffset || resent.length > 0) {
         // The hub must know the given-up records before the target's cursor passes them.
         await context.storeCursors();
-        this.#unconfirmed = { nextOffset, tally };
+        this.#unconfirmed = { nextOffset, tally, hasRows: tally.written + resent.length > 0 };
         await context.call((signal) => files.commit(nextOffset, resent, signal));
       }
     } catch (error) {
@@ -481,11 +490,13 @@ export class PartitionCopier {
 
   /** Accounts for the last commit, given the target's cursor. */
   #confirmFiles(storedOffset: number | undefined, resent: readonly number[]): void {
-    const { counters } = this.#context.status;
+    const { hub, status } = this.#context;
+    const { counters } = status;
     if (this.#unconfirmed !== undefined && this.#unconfirmed.nextOffset === storedOffset) {
       counters.written += this.#unconfirmed.tally.written;
       counters.filtered += this.#unconfirmed.tally.filtered;
       this.#reportedEnd = 0;
+      if (this.#unconfirmed.hasRows) this.fileAtMs = Math.round(hub.clock.now());
     }
     this.#unconfirmed = undefined;
     for (const offset of resent) if (this.undelivered.has(offset)) this.#redeliver(offset);
@@ -516,6 +527,7 @@ export class PartitionCopier {
       await this.#jumpTo(writer, this.#offset);
     } else this.#moveTo(writer, storedOffset);
     if (this.undelivered.dropFrom(this.#offset) || location !== this.#location) context.onMoved(this);
+    if (storedOffset === undefined) this.fileAtMs = undefined;
     this.#location = location;
     if (this.#isReset || this.#storesTargetMax || (writer.cursor !== undefined && this.#isRestored))
       await this.#storeCorrection();

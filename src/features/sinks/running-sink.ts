@@ -7,6 +7,7 @@ import type {
   ParquetTarget,
   Partition,
   SinkDismissal,
+  SinkFiles,
   SinkFlushState,
   SinkGivenUpRecord,
   SinkHold,
@@ -28,6 +29,7 @@ import { watchCursors } from './cursor-watch.ts';
 import type { DeadLetterBlocked } from './dead-letters.ts';
 import { Destination } from './destination.ts';
 import { errorText } from './error-text.ts';
+import { FileWatch } from './file-watch.ts';
 import { type CopierContext, PartitionCopier } from './partition-copier.ts';
 import { type RecordServices, SinkReader } from './record-reader.ts';
 import type { SinkStatus } from './sink-status.ts';
@@ -102,6 +104,7 @@ export class RunningSink {
   readonly #storing = new CoalescedWork(() => this.#storeCursors());
   #storeTimer: Timer | undefined;
   #writer: SinkWriter | undefined;
+  #fileWatch: FileWatch | undefined;
   #starting: Promise<void> | undefined;
   #flushing: { readonly done: Promise<string | undefined>; readonly rejectedBefore: number } | undefined;
   #stopListening: (() => void) | undefined;
@@ -160,6 +163,27 @@ export class RunningSink {
 
   get waitingCount(): number {
     return sum([...this.#copiers.values()], ({ copier }) => copier.waitingCount);
+  }
+
+  /** Undefined unless the sink writes files, and has started. */
+  get files(): SinkFiles | undefined {
+    if (this.#writer?.files === undefined) return undefined;
+    let [lastAtMs, waitMs] = [0, Number.POSITIVE_INFINITY];
+    for (const { copier } of this.#copiers.values()) {
+      lastAtMs = Math.max(lastAtMs, copier.fileAtMs ?? 0);
+      waitMs = Math.min(waitMs, copier.fileWaitMs ?? waitMs);
+    }
+    const isPlanned = Number.isFinite(waitMs) && this.#parts.status.view.state === 'running';
+    return {
+      lastAtMs: lastAtMs || null,
+      nextAtMs: isPlanned ? Math.round(this.#parts.hub.clock.now() + waitMs) : null,
+      warning: this.#writer.files.warning() ?? null,
+    };
+  }
+
+  /** See {@link FileWatch.suspect}. */
+  suspectTarget(failure?: string): void {
+    this.#fileWatch?.suspect(failure);
   }
 
   /** See `SinkAdmin.flush`. */
@@ -372,6 +396,10 @@ export class RunningSink {
       } else if (kind === 'deleted') this.#forgetFormerSource(topic.partitions);
     });
     this.#copy(context, sourcePartitions(hub, options));
+    if (writer.files !== undefined && !context.isPaused) {
+      this.#fileWatch = new FileWatch(context, writer.files);
+      void this.#fileWatch.run();
+    }
     if (writer.cursors !== undefined && !context.isPaused)
       void watchCursors(context, writer.cursors, () =>
         [...this.#copiers.values()].map(({ copier }) => copier),

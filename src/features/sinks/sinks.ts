@@ -29,6 +29,7 @@ import { sourcePartitions, unmatchedPatterns } from './sources.ts';
 import { testTarget } from './target-test.ts';
 
 const IS_DECLARED_METHOD = 'sinks/is-declared';
+const TEST_FAILED_METHOD = 'sinks/test-failed';
 const PEER_TIMEOUT_MS = 1000;
 const NOT_RUNNING = 'The sink is not running on this node.';
 const OPEN_RETRY_MS = 500;
@@ -52,6 +53,10 @@ export class Sinks implements SinkAdmin {
     this.#services = services;
     this.#closing = new Cancellation(hub.clock);
     hub.cluster.multiNode?.peers.handle(IS_DECLARED_METHOD, (name: string) => this.#configured.has(name));
+    hub.cluster.multiNode?.peers.handle(TEST_FAILED_METHOD, (name: string) => {
+      this.#running.get(name)?.suspectTarget();
+      return true;
+    });
   }
 
   /** Opens the cursor table and starts the sinks. If that is not possible yet, it is retried in the background. */
@@ -102,6 +107,7 @@ export class Sinks implements SinkAdmin {
         deadLetters = 0,
       } = this.#running.get(name)?.undelivered() ?? {};
       const isWaiting = view.state === 'waiting';
+      const files = this.#running.get(name)?.files;
       return {
         name,
         kind: target.kind,
@@ -119,6 +125,7 @@ export class Sinks implements SinkAdmin {
         error: isWaiting ? this.#waitingReason(name) : view.error,
         partitions: (positions ?? sourcePartitions(this.#hub, options)).length,
         waiting: this.#running.get(name)?.waitingCount ?? 0,
+        ...(files && { files }),
         held: this.holds(name).reduce((held, { records }) => held + records, 0),
         lag: positions?.reduce((lag, position) => lag + lagOf(position), due) ?? null,
       };
@@ -211,7 +218,9 @@ export class Sinks implements SinkAdmin {
       if (result.records?.length || this.holds(name).length === 0) return result;
       return { ok: false, message: `${result.message} ${status!.view.error}` };
     } catch (error) {
-      return { ok: false, message: errorText(error, sink.target) };
+      const message = errorText(error, sink.target);
+      if (sink.target.kind === 'parquet') await this.#reportFailedTest(name, message);
+      return { ok: false, message };
     }
   }
 
@@ -265,6 +274,8 @@ export class Sinks implements SinkAdmin {
       metrics.add('sink_paused', Number(view.state === 'paused'), { sink });
       metrics.add('sink_lag', (view.lag ?? 0) - view.waiting, { sink });
       metrics.add('sink_waiting_records', view.waiting, { sink });
+      const fileAtMs = view.files?.lastAtMs;
+      if (fileAtMs) metrics.add('sink_last_file_timestamp_seconds', fileAtMs / 1000, { sink });
       metrics.add('sink_held_records', view.held, { sink });
       metrics.add('sink_given_up_records', view.givenUp, { sink });
       metrics.add('sink_failures_total', view.failures, { sink });
@@ -282,14 +293,22 @@ export class Sinks implements SinkAdmin {
     }
   }
 
+  async #reportFailedTest(name: string, message: string): Promise<void> {
+    const { nodeId, multiNode } = this.#hub.cluster;
+    const owner = this.ownerOf(name);
+    if (owner === nodeId) this.#running.get(name)?.suspectTarget(message);
+    else if (owner >= 0) await multiNode?.peers.request(owner, TEST_FAILED_METHOD, name, PEER_TIMEOUT_MS);
+  }
+
   #resetCursor(name: string, partition: Partition, offset: number): Cursor {
-    const { start, restore, lost = 0, deadLetters } = this.#table!.cursorOf(name, partition) ?? {};
+    const { start, restore, lost = 0, deadLetters, fileAtMs } = this.#table!.cursorOf(name, partition) ?? {};
     return {
       offset,
       ...(start !== undefined && { start: Math.min(start, offset) }),
       ...(restore !== undefined && { restore }),
       ...(lost > 0 && { lost }),
       ...(deadLetters !== undefined && { deadLetters }),
+      ...(fileAtMs !== undefined && { fileAtMs }),
       isReset: true,
     };
   }

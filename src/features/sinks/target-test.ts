@@ -38,8 +38,10 @@ interface Sample {
 /** Throws if the target is unusable whatever the records. */
 export async function testTarget(test: TargetTest, signal: AbortSignal): Promise<SinkTestResult> {
   const { sink, writer } = test;
+  const verified = safeText(await writer.test(signal), sink.target);
   const warnings = writer.files === undefined ? [] : fileWarnings(test.hub, sink, test.mayRead);
-  const message = [safeText(await writer.test(signal), sink.target), ...warnings].join(' ');
+  const warning = writer.files?.warning();
+  const message = [verified, ...warnings, ...(warning ? [`Warning: ${warning}`] : [])].join(' ');
   if (writer.preview === undefined) return { ok: true, message };
   const records: SinkTestRecord[] = [];
   for (const { source, record } of await newestRecords(test)) {

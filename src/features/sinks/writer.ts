@@ -34,6 +34,7 @@ export interface ObjectStore {
   get(key: string, range: undefined, signal: AbortSignal): Promise<Buffer>;
   list(prefix: string, signal: AbortSignal): AsyncIterable<{ readonly key: string }>;
   delete(key: string, signal: AbortSignal): Promise<void>;
+  readonly hasKeptVersion?: boolean;
   close(): Promise<void>;
 }
 
@@ -153,6 +154,12 @@ export interface PartitionWriter {
 export interface FileTarget {
   /** Identifies the directory or prefix. */
   readonly location: string;
+  /** A fault of the target that does not stop the sink. */
+  warning(): string | undefined;
+  /** Throws if the target has vanished. Makes one read. */
+  checkPresent(signal: AbortSignal): Promise<void>;
+  /** Throws if {@link SinkWriter.test} would, and may run beside it. */
+  checkWritable(signal: AbortSignal): Promise<void>;
   /** No row of the partition has this offset or a higher one. Fences nothing. */
   writtenEnd(partition: SourcePartition, cursor: Cursor, signal: AbortSignal): Promise<number>;
 }

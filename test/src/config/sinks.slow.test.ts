@@ -49,6 +49,10 @@ it.each([
   [sink(HTTP, 'region = "a"'), 'applies only to parquet sinks'],
   [sink('s3://id:hidden@bucket/a'), 'must be a postgres, kafka'],
   [sink('s3://bucket/a', 'region = "a"\nsecret_access_key = "hidden"'), 'needs explicit keys'],
+  [
+    sink('s3://bucket/a', 'region = "a"\ncredentials = "aws"\nsession_token = "hidden"'),
+    'cannot be used with credentials',
+  ],
   [sink('file:///lake', 'session_token = "hidden"'), 'applies only to an s3:// URL'],
   [sink('file:///lake', 'upsert = ["key"]'), 'applies only to postgres sinks'],
   [sink('file:///lake', 'columns = [{ name = "Date", from = "time" }]'), 'cannot name a column "Date"'],

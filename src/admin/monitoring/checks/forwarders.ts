@@ -63,6 +63,8 @@ export async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> 
         `sink "${name}" finds no topic for "${unmatchedTopics[0]}"${unmatchedTopics.length > 1 ? ` and ${unmatchedTopics.length - 1} more` : ''}. Check the spelling, or create the topic`,
         link,
       );
+    if (sink.files?.warning)
+      yield warning('sink-old-versions', `sink "${name}": ${sink.files.warning}`, link);
     const { lost, deadLetters } = sink.undismissed;
     // Only the node that runs the sink lists its losses.
     const { topicDeleted = 0, unknown = 0 } =

@@ -6,14 +6,14 @@ import { onTestFinished } from 'vitest';
 
 export const errorXml = (code: string): string => `<Error><Code>${code}</Code></Error>`;
 
-async function listen(server: http.Server): Promise<string> {
+export async function listen(server: http.Server): Promise<string> {
   await once(server.listen(0, '127.0.0.1'), 'listening');
   onTestFinished(() => server.close().closeAllConnections());
   return `http://127.0.0.1:${server.address().port}`;
 }
 
 /** It has the bucket `backups`, and answers a range as rclone does. */
-export async function startMockS3(isVersioned = false) {
+export async function startMockS3(isVersioned = false, hasConditions = false) {
   const objects = new Map<string, Buffer>();
   const oldVersions: string[] = [];
   const server = http.createServer(async (request, response) => {
@@ -32,7 +32,8 @@ export async function startMockS3(isVersioned = false) {
         );
       return response.end(`<ListBucketResult>${entries.join('')}</ListBucketResult>`);
     }
-    if (request.method === 'PUT') objects.set(key, body);
+    if (hasConditions && bytes !== undefined && 'if-none-match' in request.headers) response.writeHead(412);
+    else if (request.method === 'PUT') objects.set(key, body);
     else if (bytes === undefined) return response.writeHead(404).end(errorXml('NoSuchKey'));
     else if (request.method === 'DELETE') {
       objects.delete(key);

@@ -1,5 +1,5 @@
 // A Parquet sink through a restore and a failover. test/interop/parquet-faults.ts kills hubs at random.
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { DirectoryTarget } from '../../../../src/backup/targets/directory.ts';
@@ -140,4 +140,28 @@ it('completes the commit of an owner that died, and flushes through any node', a
   await flush(bystander());
   expect(await values()).toEqual([1, 2, 3, 4]);
   expect(await command(bystander(), 'sinks reset lake --to earliest')).toContain('would repeat rows');
+});
+
+it('is down after a test that failed on another node, and shows its last file after the upgrade and a failover', async () => {
+  const { lake, toml } = setUp();
+  const cluster = await startCluster({ toml });
+  onTestFinished(() => cluster.stop());
+  await cluster.lowerFeatureLevel();
+  const node = cluster.nodes.find(({ nodeId, broker }) => broker.sinks!.ownerOf('lake') !== nodeId)!;
+  await publish(node.broker.hub, 'plant', ['1']);
+  await flush(node);
+  expect(await command(node, 'sinks list')).not.toContain('The last file');
+  await command(node, 'cluster upgrade');
+  await eventually(async () => expect(await command(node, 'sinks list')).toContain('The last file'));
+  const [lastFile] = /The last file.*/.exec(await command(node, 'sinks list'))!;
+
+  renameSync(lake, `${lake}-away`);
+  await command(node, 'sinks test lake');
+  await eventually(async () => expect(await command(node, 'status')).toContain('sink "lake" is not copying'));
+  renameSync(`${lake}-away`, lake);
+  // A pause stores the cursors.
+  for (const verb of ['pause', 'resume']) await command(node, `sinks ${verb} lake`);
+  cluster.kill(node.broker.sinks!.ownerOf('lake'));
+  await cluster.settled();
+  await eventually(async () => expect(await command(node, 'sinks list')).toContain(lastFile));
 });

@@ -15,6 +15,7 @@ import { join } from 'node:path';
 import { parquetMetadata } from 'hyparquet';
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { DirectoryTarget } from '../../../../src/backup/targets/directory.ts';
+import { Archive } from '../../../../src/features/sinks/writers/parquet/archive.ts';
 import { SkippingClock } from '../../../helpers/clocks.ts';
 import { startHub, type TestHub } from '../../../helpers/hub.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
@@ -304,6 +305,118 @@ it('refuses an S3 server that ignores or rejects conditional writes', async () =
   expect(await command('sinks flush loose')).toContain('ignores If-None-Match');
   link.refuse = ({ headers }) => 'if-none-match' in headers && [501, 'NotImplemented'];
   await untilError('loose', 'refuses If-None-Match');
+});
+
+async function runOnS3(name: string, isVersioned: boolean, extra = '') {
+  const server = await startMockS3(isVersioned, true);
+  const link = await startLink(server.endpoint);
+  await write(name, '1');
+  await run(
+    name,
+    `endpoint = "${link.endpoint}"\naccess_key_id = "id"\nsecret_access_key = "secret"\n${extra}`,
+    's3://backups/a',
+  );
+  await flush(name);
+  return { link, oldVersions: server.oldVersions };
+}
+
+it.each([
+  [403, 'AccessDenied'],
+  [400, 'InvalidRequest'],
+])('leaves no old version in a bucket, and warns while it refuses that with %s', async (status, code) => {
+  const name = `versions-${status}`;
+  const { link, oldVersions } = await runOnS3(name, true);
+  expect(oldVersions).toEqual([]);
+  const deleted = [];
+  link.refuse = ({ method, url }) =>
+    method === 'DELETE' && deleted.push(url) > 0 && url.includes('versionId') && [status, code];
+  await write(name, '2');
+  await flush(name);
+  await until(name, { state: 'running', written: 2, failures: 0 });
+  for (const line of ['status', 'sinks list', `sinks test ${name}`])
+    expect(await command(line)).toMatch(/hidden\s+copy/);
+  expect(deleted.filter((url) => !url.includes('/_polylog/'))).toEqual([]);
+  link.refuse = () => false;
+  await write(name, '3');
+  await flush(name);
+  await until(name, { files: { warning: null } });
+});
+
+it('keeps old versions without a warning if it is told to', async () => {
+  const { oldVersions } = await runOnS3('kept', true, 'old_versions = "keep"');
+  expect([oldVersions.length, viewOf(node.broker, 'kept').files.warning]).toEqual([2, null]);
+});
+
+it('reads an idle bucket once every two minutes, and is down only after a second failure', async () => {
+  const { link } = await runOnS3('idle', false);
+  const requests = [];
+  let refusals = 0;
+  link.refuse = ({ method, url }) => requests.push(`${method} ${url}`) <= refusals && [404, 'NoSuchBucket'];
+  const checks = vi.spyOn(Archive.prototype, 'readOwner');
+  const pass = async (timeMs: number, count: number) => {
+    clock.skip(timeMs);
+    await eventually(() =>
+      expect(checks.mock.settledResults.filter(({ type }) => type !== 'incomplete')).toHaveLength(count),
+    );
+  };
+  await pass(120_000, 1);
+  refusals = 2;
+  await pass(120_000, 2);
+  await pass(10_000, 3);
+  expect(requests).toEqual(Array(3).fill('GET /backups/a/_polylog/owner.json'));
+  expect(viewOf(node.broker, 'idle')).toMatchObject({ state: 'running', failures: 0 });
+  refusals = Number.POSITIVE_INFINITY;
+  await pass(120_000, 4);
+  clock.skip(10_000);
+  await untilError('idle', 'NoSuchBucket');
+  expect(await command('status')).toContain('sink "idle" is not copying');
+  expect(await (await fetch(`${node.adminUrl}/metrics`)).text()).toContain('sink_up{sink="idle"} 0');
+  refusals = 0;
+  await until('idle', { state: 'running' });
+  expect(await command('sinks list')).toContain('Recovered from an error');
+});
+
+it('stays down after a failed test until it can write', async () => {
+  const { link } = await runOnS3('readonly', false);
+  link.refuse = ({ method }) => method === 'PUT' && [403, 'AccessDenied'];
+  await command('sinks test readonly');
+  expect(viewOf(node.broker, 'readonly').state).toBe('retrying');
+  await eventually(() => expect(viewOf(node.broker, 'readonly').failures).toBeGreaterThan(3));
+  expect(node.logged.join('\n')).not.toMatch(/sink-recovered.*readonly/);
+  link.refuse = () => false;
+  await until('readonly', { state: 'running' });
+});
+
+it('is down without a write when its directory is replaced, and knows the times of its files', async () => {
+  const lake = lakeOf('moved');
+  await write('moved', '1');
+  await run('moved', NUMBERS);
+  await until('moved', { waiting: 1, files: { lastAtMs: null } });
+  const startMs = clock.now();
+  const dueInMs = viewOf(node.broker, 'moved').files.nextAtMs - startMs;
+  expect(Math.ceil(dueInMs / 300_000)).toBe(3);
+  expect(await command('sinks list')).toContain('The next file is due at');
+  await flush('moved');
+  const { files } = viewOf(node.broker, 'moved');
+  expect([files.lastAtMs >= startMs, files.nextAtMs]).toEqual([true, null]);
+  await reloadSinks(node.broker, '');
+  await run('moved', NUMBERS);
+  await until('moved', { files });
+  await command('sinks reset moved --to shift:0');
+  await write('moved', '2');
+  await until('moved', { files: { lastAtMs: files.lastAtMs } });
+  expect(await command('sinks list')).toContain(`written at ${new Date(files.lastAtMs).toISOString()}`);
+  await flush('moved');
+
+  renameSync(lake, `${lake}-away`);
+  mkdirSync(lake);
+  await eventually(() => {
+    clock.skip(10_000);
+    expect(viewOf(node.broker, 'moved').error).toContain('Mount its file system');
+  });
+  expect(readdirSync(lake)).toEqual([]);
+  renameSync(`${lake}-away`, lake);
+  await until('moved', { state: 'running' });
 });
 
 it("gives files and folders the directory's group and read permissions", async () => {

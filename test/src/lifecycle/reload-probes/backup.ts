@@ -13,6 +13,10 @@ export const BACKUP_PROBES = {
     file: 'src/backup/points/s3.long.test.ts',
     title: 'applies the addressing, the treatment of versions and the download budget on a reload',
   }),
+  ...each(keys('credentials'), {
+    file: 'src/backup/targets/aws-role.slow.test.ts',
+    title: 'backs up, archives and restores with a role, from a reload on',
+  }),
   ...each(keys('endpoint region access_key_id secret_access_key session_token ca'), {
     file,
     title: 'signs with the S3 settings of the last reload',

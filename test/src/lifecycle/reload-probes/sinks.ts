@@ -153,6 +153,7 @@ export const SINK_PROBES: Probes = {
   'sink.*.addressing': restartsWith([undefined, 'path'], (sink) => parquet(sink).addressing, S3),
   'sink.*.old_versions': restartsWith(['keep', 'delete'], (sink) => parquet(sink).oldVersions, S3),
   'sink.*.region': restartsWith(['a', 'b'], (sink) => parquet(sink).region, S3),
+  'sink.*.credentials': restartsWith([undefined, 'keys'], (sink) => parquet(sink).credentials, S3),
   'sink.*.access_key_id': restartsWith(['a', 'b'], (sink) => parquet(sink).accessKeyId, S3),
   'sink.*.secret_access_key': restartsWith(['a', 'b'], (sink) => parquet(sink).secretAccessKey, S3),
   'sink.*.session_token': restartsWith(['a', 'b'], (sink) => parquet(sink).sessionToken, S3),

@@ -9,7 +9,6 @@ export const STATE_VERSION = 1;
 /** Of an owner with a column of microseconds, so that release 0.12.0 reports that a later one wrote it. */
 const MICROSECONDS_VERSION = 2;
 const OWNER_KEY = `${STATE_FOLDER}/owner.json`;
-const TEST_KEY = `${STATE_FOLDER}/test`;
 const OTHER_URL = 'Give the sink another url.';
 
 interface Owner {
@@ -41,22 +40,23 @@ export class Archive {
 
   /** Reserves the location unless the sink has it. Throws if the sink must not write there. */
   async claim(isKnown: boolean, signal: AbortSignal): Promise<void> {
-    let owner = await this.#readOwner(isKnown, signal);
+    let owner = await this.readOwner(isKnown, signal);
     if (owner === undefined) {
       await this.create(OWNER_KEY, Buffer.from(`${JSON.stringify(this.#newOwner())}\n`), signal);
-      owner = (await this.#readOwner(true, signal))!;
+      owner = (await this.readOwner(true, signal))!;
     }
     if (!this.#refusesOverwrites) await this.#requireNoOverwrite(OWNER_KEY, owner, signal);
   }
 
-  /** Like {@link claim}, but leaves no object behind. Returns whether the sink has the location. */
-  async test(isKnown: boolean, signal: AbortSignal): Promise<boolean> {
-    const owner = await this.#readOwner(isKnown, signal);
-    const bytes = Buffer.from('test\n');
-    await this.create(TEST_KEY, bytes, signal);
-    await this.#requireNoOverwrite(TEST_KEY, bytes, signal).finally(() =>
-      this.store.delete(TEST_KEY, signal),
-    );
+  /**
+   * Like {@link claim}, but leaves no object behind. Returns whether the sink has the location.
+   * @param name of the object that is written. Concurrent tests need different ones.
+   */
+  async test(isKnown: boolean, name: string, signal: AbortSignal): Promise<boolean> {
+    const owner = await this.readOwner(isKnown, signal);
+    const [key, bytes] = [`${STATE_FOLDER}/${name}`, Buffer.from('test\n')];
+    await this.create(key, bytes, signal);
+    await this.#requireNoOverwrite(key, bytes, signal).finally(() => this.store.delete(key, signal));
     return owner !== undefined;
   }
 
@@ -92,19 +92,8 @@ export class Archive {
     );
   }
 
-  #newOwner(): Owner {
-    const [layout] = this.#layouts;
-    const hasMicroseconds = fileColumnsOf(layout).some(({ type }) => type === 'timestamp(us)');
-    return {
-      version: hasMicroseconds ? MICROSECONDS_VERSION : STATE_VERSION,
-      clusterId: this.#context.clusterId,
-      sink: this.#context.sink.name,
-      columns: ownerColumnsOf(layout),
-    };
-  }
-
   /** @param isKnown whether the sink has used the location before. An empty one is then a mount point without its mount. */
-  async #readOwner(isKnown: boolean, signal: AbortSignal): Promise<Buffer | undefined> {
+  async readOwner(isKnown: boolean, signal: AbortSignal): Promise<Buffer | undefined> {
     const bytes = await this.read(OWNER_KEY, signal);
     if (bytes === undefined) {
       if (isKnown) throw this.missing("the sink's state");
@@ -123,6 +112,17 @@ export class Archive {
       );
     this.layout = layout;
     return bytes;
+  }
+
+  #newOwner(): Owner {
+    const [layout] = this.#layouts;
+    const hasMicroseconds = fileColumnsOf(layout).some(({ type }) => type === 'timestamp(us)');
+    return {
+      version: hasMicroseconds ? MICROSECONDS_VERSION : STATE_VERSION,
+      clusterId: this.#context.clusterId,
+      sink: this.#context.sink.name,
+      columns: ownerColumnsOf(layout),
+    };
   }
 
   /** Writes an existing object again with the same bytes, which is harmless if the store allows it. */

@@ -24,6 +24,9 @@ import { Rows } from './rows.ts';
 
 const PREVIEW_ROWS_MAX = 10;
 const PREVIEW_LENGTH_MAX = 200;
+const VERSIONS_WARNING =
+  'The bucket keeps a hidden copy of each file in _polylog/, because the sink may not delete versions. ' +
+  'Allow s3:DeleteObjectVersion there, or set old_versions = "keep".';
 const NANOSECONDS_NOTE =
   'Its timestamps have nanoseconds, which Spark cannot read. Another url gets microseconds.';
 
@@ -43,6 +46,9 @@ export class ParquetWriter implements SinkWriter {
     this.usesKeyFields = target.columns.some(({ from }) => from.part === 'key' && from.path.length > 0);
     this.files = {
       location: hash('sha256', `${target.endpoint ?? ''} ${target.url}`).slice(0, 12),
+      warning: () => (store.hasKeptVersion && target.oldVersions !== 'keep' ? VERSIONS_WARNING : undefined),
+      checkPresent: async (signal) => void (await this.#archive.readOwner(this.#isKnown, signal)),
+      checkWritable: async (signal) => void (await this.#archive.test(this.#isKnown, 'check', signal)),
       writtenEnd: async (source, cursor, signal) => {
         const last = await new Journal(this.#archive, source).read(signal);
         return convertPosition(last?.position ?? NO_POSITION, context.restore, source, cursor).position
@@ -58,7 +64,7 @@ export class ParquetWriter implements SinkWriter {
   ): Promise<PartitionWriter> {
     const [archive, encoder] = [this.#archive, this.#encoder];
     const isKnown = cursor.location === this.files.location;
-    await archive.claim(isKnown || this.#context.hasUsed(this.files.location), signal);
+    await archive.claim(isKnown || this.#isKnown, signal);
     encoder.use(archive.layout);
     const journal = new Journal(archive, source);
     const last = await journal.read(signal);
@@ -102,7 +108,7 @@ export class ParquetWriter implements SinkWriter {
   }
 
   async test(signal: AbortSignal): Promise<string> {
-    const isClaimed = await this.#archive.test(this.#context.hasUsed(this.files.location), signal);
+    const isClaimed = await this.#archive.test(this.#isKnown, 'test', signal);
     const { url, layout } = this.#archive;
     return [
       `${url} is writable, and ${isClaimed ? 'belongs to this sink' : 'no other sink uses it'}.`,
@@ -128,6 +134,10 @@ export class ParquetWriter implements SinkWriter {
   close(): Promise<void> {
     this.#encoder.close();
     return this.#archive.store.close();
+  }
+
+  get #isKnown(): boolean {
+    return this.#context.hasUsed(this.files.location);
   }
 }
 
