@@ -38,6 +38,7 @@ export type ProgramName =
   | 'python-mqtt'
   | 'python-serializers'
   | 'python-parquet'
+  | 'python-spark'
   | 'seaweedfs'
   | 'js-serializers'
   | 'go'

@@ -1,4 +1,4 @@
-// DuckDB, pyarrow, pandas and Polars read a Parquet sink's files, from a directory and from SeaweedFS.
+// Spark, DuckDB, pyarrow, pandas and Polars read a Parquet sink's files, from a directory and from SeaweedFS.
 import { deepEqual, match } from 'node:assert/strict';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -7,7 +7,7 @@ import { run } from '../helpers/child.ts';
 import { type HubProcess, OWN_PROGRAM, startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import type { InteropCase } from './case.ts';
-import { duckdbProgram, pythonWithParquet } from './python.ts';
+import { duckdbProgram, pythonWithParquet, pythonWithSpark } from './python.ts';
 import { BUCKET, S3_KEYS, startSeaweedFs } from './seaweedfs.ts';
 
 type Row = Record<string, unknown>;
@@ -37,7 +37,7 @@ const TYPES = { s: 'string', b: 'boolean', i: 'int64', d: 'double', t: 'timestam
 /** Each is alone in its day's file, so some files have only NULL in a column. */
 const VALUES = [
   Buffer.from('{}'),
-  Buffer.from('{"s":"é😀","b":true,"i":-7,"d":21.5,"t":"2026-01-02T03:04:05.678901Z"}'),
+  Buffer.from('{"s":"é😀","b":true,"i":-7,"d":21.5,"t":"2026-01-02T03:04:05.678900987Z"}'),
   null,
   Buffer.from([0xff, 0]),
   Buffer.from('online'),
@@ -45,8 +45,8 @@ const VALUES = [
 
 export const parquetReaders: InteropCase = {
   name: 'Parquet sink: each reader finds one table in a directory and in S3',
-  needs: ['python-parquet', 'seaweedfs'],
-  timeoutMs: 240_000,
+  needs: ['python-parquet', 'python-spark', 'seaweedfs'],
+  timeoutMs: 420_000,
   async run() {
     const { path, remove } = temporaryDirectory();
     const [whole, typed, server] = ['whole', 'typed', 'server'].map((name) => join(path, name));
@@ -103,10 +103,11 @@ export const parquetReaders: InteropCase = {
         deepEqual({ reader, rows }, { reader, rows: typedRows });
 
       const query = `SELECT DISTINCT compression, stats_null_count IS NOT NULL FROM parquet_metadata('${whole}/plant/*/*');
-        SELECT count(*), sum((value->>'d')::double) FROM '${whole}/**/*.parquet' WHERE time > '2026-01-02 12:00Z'`;
+        SELECT count(*), sum((value->>'d')::double) FROM '${whole}/**/*.parquet' WHERE time > '2026-01-02 12:00Z';
+        SELECT max(t) - min(t) FROM '${typed}/**/*.parquet'`;
       deepEqual(
         String(await run(duckdbProgram(), ['-csv', '-noheader', '-c', query])),
-        'ZSTD,true\n4,21.5\n',
+        'ZSTD,true\n4,21.5\n00:00:00\n',
       );
 
       // Values that repeat get dictionaries, with one entry for `t` and two for the others.
@@ -127,6 +128,10 @@ export const parquetReaders: InteropCase = {
       typedRows.push(...repeated.map((row, at) => ({ offset: VALUES.length + at, ...row, date: dates[0] })));
       for (const [reader, rows] of await readTables(join(typed, 'plant')))
         deepEqual({ reader, rows }, { reader, rows: typedRows });
+
+      const folders = [whole, typed].map((directory) => join(directory, 'plant'));
+      const spark = await pythonWithSpark(join(import.meta.dirname, 'read-spark.py'), folders);
+      deepEqual(JSON.parse(String(spark)), [expected, typedRows]);
     } finally {
       await Promise.all([hub.stop(), s3.stop()]);
       remove();

@@ -13,6 +13,7 @@ import {
   preparePythonWithMqtt,
   preparePythonWithParquet,
   preparePythonWithSerializers,
+  preparePythonWithSpark,
 } from './python.ts';
 import { prepareSeaweedFs } from './seaweedfs.ts';
 import { prepareJsSerializers } from './serializers.ts';
@@ -31,6 +32,7 @@ type PreparedName =
   | 'python-mqtt'
   | 'python-serializers'
   | 'python-parquet'
+  | 'python-spark'
   | 'seaweedfs'
   | 'js-serializers'
   | 'go'
@@ -63,6 +65,7 @@ const PREPARED_BY: Readonly<Record<PreparedName, () => Promise<string | undefine
   'java-avro': prepareAvroJava,
   python3: preparePython,
   'python-parquet': preparePythonWithParquet,
+  'python-spark': preparePythonWithSpark,
   seaweedfs: prepareSeaweedFs,
   'python-kafka': preparePythonWithKafka,
   'python-mqtt': preparePythonWithMqtt,

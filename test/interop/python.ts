@@ -39,11 +39,15 @@ const parquet: Environment = {
   packages: ['duckdb==2.0.1', 'duckdb-cli==2.0.1', 'pyarrow==27.0.0', 'pandas==3.1.2', 'polars==2.2.0'],
 };
 
+const spark: Environment = { directory: join(cacheDirectory, 'python-spark'), packages: ['pyspark==4.3.0'] };
+
 /** Returns the reason if Python is unavailable. */
 export const preparePython = (): Promise<string | undefined> => prepare(msgpack);
 export const preparePythonWithKafka = (): Promise<string | undefined> => prepare(kafka);
 export const preparePythonWithSerializers = (): Promise<string | undefined> => prepare(serializers);
 export const preparePythonWithParquet = (): Promise<string | undefined> => prepare(parquet);
+export const preparePythonWithSpark = async (): Promise<string | undefined> =>
+  (await isInstalled('java')) ? prepare(spark) : 'java is not installed';
 export const preparePythonWithMqtt = (): Promise<string | undefined> => prepare(mqtt);
 
 /** Runs a script and returns its stdout. Uses the interpreter directly, because renaming a venv breaks its scripts. */
@@ -55,8 +59,13 @@ export const pythonWithSerializers = (script: string, args: readonly string[]): 
   run(interpreterOf(serializers.directory), [script, ...args]);
 export const pythonWithParquet = (script: string, args: readonly string[]): Promise<Buffer> =>
   run(interpreterOf(parquet.directory), [script, ...args]);
+export const pythonWithSpark = (script: string, args: readonly string[]): Promise<Buffer> =>
+  run(interpreterOf(spark.directory), [script, ...args], { timeoutMs: 300_000 });
 export const duckdbProgram = (): string =>
   globSync(join(parquet.directory, 'lib/*/site-packages/duckdb_cli/duckdb'))[0] ?? 'false';
+/** Empty if the readers are not installed. */
+export const parquetPythonPackages = (): string =>
+  globSync(join(parquet.directory, 'lib/*/site-packages'))[0] ?? '';
 export const mqttPythonInterpreter = (): string => interpreterOf(mqtt.directory);
 export const kafkaPythonInterpreter = (): string => interpreterOf(kafka.directory);
 

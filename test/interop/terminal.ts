@@ -7,7 +7,12 @@ import { firstMissing, type Step } from '../docs/worked-examples.ts';
 import { Child } from '../helpers/child.ts';
 import { OWN_PROGRAM } from '../helpers/hub-process.ts';
 import { freePort } from '../helpers/ports.ts';
-import { duckdbProgram, kafkaPythonInterpreter, mqttPythonInterpreter } from './python.ts';
+import {
+  duckdbProgram,
+  kafkaPythonInterpreter,
+  mqttPythonInterpreter,
+  parquetPythonPackages,
+} from './python.ts';
 
 const root = join(import.meta.dirname, '../..');
 const DEFAULT_PORTS = [9092, 1883, 1884, 8083, 9640, 9093, 8883, 8084, 9643];
@@ -47,7 +52,7 @@ export class Terminal {
       `PATH=\${PATH#*:} exec stdbuf -oL ${program} -p ${ports.get(1883)} "$@"`;
     const programs = {
       polylog: `exec "${process.execPath}" "${OWN_PROGRAM}" "$@"`,
-      python3: `PYTHONPATH=${mqttPackages} exec "${kafkaPythonInterpreter()}" -u "$@"`,
+      python3: `PYTHONPATH=${mqttPackages}:${parquetPythonPackages()} exec "${kafkaPythonInterpreter()}" -u "$@"`,
       duckdb: `exec "${duckdbProgram()}" "$@"`,
       mosquitto_pub: onPath('mosquitto_pub'),
       mosquitto_sub: onPath('mosquitto_sub'),
