@@ -20,6 +20,7 @@ import { type Broker, Peers } from './peers.ts';
 import { peakResidentMiB, processCpuSeconds } from './process-usage.ts';
 import { printJson, printLine } from './report.ts';
 import { formatNumber, median } from './statistics.ts';
+import { repeatIfStolen } from './stolen-time.ts';
 
 /** The loads of test/interop/clients/go/everyday. A target is the hub's share of the rate of the peer that does not flush. */
 const TARGETS: Readonly<Record<string, number>> = {
@@ -51,6 +52,7 @@ interface Round {
   readonly seconds: number;
   readonly cpuSeconds: number;
   readonly fullCollections: number;
+  readonly stolenPercent: number;
 }
 
 const { values } = parseArgs({
@@ -86,7 +88,8 @@ async function startHub(name: string, program: string): Promise<Side> {
   };
 }
 
-async function runRound(side: Side, client: Child, number: number): Promise<Round> {
+async function runRound(side: Side, client: Child): Promise<Omit<Round, 'stolenPercent'>> {
+  const number = 1 + (client.output.match(/^round /gm)?.length ?? 0);
   // Keeps the dirty pages of one broker out of the round of the next.
   await run('sync', ['--file-system', directory.path]);
   const earlierCollections = (await side.fullCollections?.()) ?? 0;
@@ -115,8 +118,10 @@ async function alternate(load: string, sides: readonly Side[], count: number): P
   }
   const rounds = sides.map((): Round[] => []);
   for (let number = 1; number <= count; number++)
-    for (const [index, side] of sides.entries())
-      rounds[index]!.push(await runRound(side, clients[index]!, number));
+    for (const [index, side] of sides.entries()) {
+      const { result, stolenPercent } = await repeatIfStolen(() => runRound(side, clients[index]!));
+      rounds[index]!.push({ ...result, stolenPercent });
+    }
   for (const client of clients) client.kill('SIGTERM');
   await Promise.all(clients.map(({ finished }) => finished));
   return rounds;
@@ -136,6 +141,7 @@ async function measure(load: string, peerSides: readonly Side[]) {
         broker: side.name,
         perSecond: median(rounds.map(({ operations, seconds }) => operations / seconds)),
         cpuMicroseconds: median(rounds.map(({ operations, cpuSeconds }) => (1e6 * cpuSeconds) / operations)),
+        stolenPercent: Math.max(...rounds.map(({ stolenPercent }) => stolenPercent)),
         ...(hubs.includes(side) && {
           fullCollections: total('fullCollections'),
           seconds: total('seconds'),
@@ -149,13 +155,15 @@ async function measure(load: string, peerSides: readonly Side[]) {
 }
 
 function printRows(rows: Awaited<ReturnType<typeof measure>>): void {
-  for (const { load, broker, perSecond, cpuMicroseconds, fullCollections, seconds, peakMiB } of rows) {
+  for (const row of rows) {
+    const { load, broker, perSecond, cpuMicroseconds, fullCollections, seconds, peakMiB } = row;
     const cells = [
       load.padEnd(16),
       broker.padEnd(20),
       `${formatNumber(perSecond)}/s`.padStart(12),
       `${formatNumber(cpuMicroseconds)} µs`.padStart(10),
       `hub at ${(rows[0]!.perSecond / perSecond).toFixed(2)}`,
+      `${formatNumber(row.stolenPercent)}% stolen`,
     ];
     if (TARGET_PEERS.includes(broker)) cells.push(`target ${TARGETS[load]}`);
     if (seconds !== undefined)

@@ -13,7 +13,7 @@ import { until } from '../helpers/wait.ts';
 import { polylog } from '../interop/parquet-sink.ts';
 import { duckdbProgram, preparePythonWithParquet } from '../interop/python.ts';
 import { SeededRandom } from '../simulation/random.ts';
-import { heapOptions } from './fleet/hub-target.ts';
+import { heapOptions } from './fleet/nodes.ts';
 import { integerOption } from './fleet/options.ts';
 import { childrenCpuSeconds, mainThreadCpuSeconds, processCpuSeconds } from './process-usage.ts';
 

@@ -1,10 +1,17 @@
 // Reads the CPU time and memory of a process from /proc. Returns zero if /proc is unavailable.
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 
 /** User plus system time, with 10 ms resolution. */
 export const processCpuSeconds = (pid: number): number => cpuSeconds(read(pid, 'stat'));
 
 export const mainThreadCpuSeconds = (pid: number): number => cpuSeconds(read(pid, `task/${pid}/stat`));
+
+/** The time of the running worker threads, such as I/O threads. V8's and libuv's threads have other names. */
+export function workerCpuSeconds(pid: number): number {
+  const threads = existsSync(`/proc/${pid}`) ? readdirSync(`/proc/${pid}/task`) : [];
+  const stats = threads.map((thread) => read(pid, `task/${thread}/stat`));
+  return stats.reduce((sum, stat) => sum + (stat.includes('(WorkerThread)') ? cpuSeconds(stat) : 0), 0);
+}
 
 /** The time of the children that have exited. */
 export const childrenCpuSeconds = (pid: number): number => cpuSeconds(read(pid, 'stat'), 13);

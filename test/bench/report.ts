@@ -1,6 +1,7 @@
 // Summarises rounds, checks the performance targets and prints the results.
 import { METRICS, type Metric, type PerformanceTarget, type Result } from './scenario.ts';
 import { formatNumber, median, rounded } from './statistics.ts';
+import { NO_LATENCY, type Watched } from './stolen-time.ts';
 
 export interface Measured {
   /** Median of the row's primary metric. */
@@ -47,6 +48,15 @@ const METRIC_NAMES = Object.keys(METRICS) as Metric[];
 
 export function printLine(text: string): void {
   process.stderr.write(`${text}\n`);
+}
+
+/** Adds each round's stolen time. If one is disturbed, none keeps its latencies. */
+export function reportableResults(rounds: readonly Watched<Result>[]): Result[] {
+  const isDisturbed = rounds.some((round) => round.isDisturbed);
+  return rounds.map(({ result, stolenPercent }) => {
+    const { p50Ms, p99Ms, ms, ...others } = result;
+    return { ...(isDisturbed ? others : result), stolenPercent };
+  });
 }
 
 /** @param hub the hub's results from the same rounds, if `results` belong to a baseline */
@@ -105,7 +115,9 @@ export function checkTargets(
 
 export function printRow(row: Row, otherMetrics: readonly Metric[] = []): void {
   printLine(row.scenario);
-  printLine(line('hub', row.hub, row.metric));
+  const stolen = `${formatNumber(row.hub.metrics.stolenPercent ?? 0)}${METRICS.stolenPercent}`;
+  const hubLine = hasMetric(row.hub, row.metric) ? line('hub', row.hub, row.metric) : `  hub: ${NO_LATENCY}`;
+  printLine(`${hubLine}  ${stolen}`);
   for (const [name, measured] of Object.entries(row.peers)) printLine(peerLine(row, name, measured));
   for (const metric of otherMetrics) {
     const values = Object.entries({ hub: row.hub, ...row.peers })
@@ -120,6 +132,7 @@ export function printRow(row: Row, otherMetrics: readonly Metric[] = []): void {
 function peerLine({ hub, metric }: Row, name: string, measured: Measured): string {
   // A baseline may lack the primary metric. Show another of its metrics instead.
   if (!hasMetric(measured, metric)) return line(name, ...substitute(measured));
+  if (!hasMetric(hub, metric)) return line(name, measured, metric);
   const { ratioLowest, ratioHighest } = measured;
   const ratio = formatNumber(hub.value / measured.value);
   const spread =

@@ -3,8 +3,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { takeUnexpectedExits } from '../helpers/hub-process.ts';
 import type { Bench, Probe, ProbeRun } from './probe.ts';
-import { checkTargets, printLine, type Row, summarise } from './report.ts';
+import { checkTargets, printLine, type Row, reportableResults, summarise } from './report.ts';
 import { needsWarmUp, type Result } from './scenario.ts';
+import { ATTEMPTS_MAX, repeatIfStolen, type Watched } from './stolen-time.ts';
 
 const EXIT_EVENT_DELAY_MS = 200;
 
@@ -34,32 +35,38 @@ export async function describeFailure(error: unknown): Promise<string> {
 
 export type Round = Partial<Record<string, Result>>;
 
-async function runRounds(scenario: Probe, { runners }: ProbeRun, rounds: number): Promise<Round[]> {
+/** The measured rounds of each runner. */
+type Rounds = Record<string, Watched<Result>[]>;
+
+async function runRounds(scenario: Probe, { runners }: ProbeRun, rounds: number): Promise<Rounds> {
   const failed = new Set<string>();
-  const all: Round[] = [];
+  const all: Rounds = {};
   const lastRound = scenario.isOnce === true ? 1 : rounds;
   for (let round = needsWarmUp(scenario) ? 0 : 1; round <= lastRound; round++) {
     const results: Round = {};
+    // A second attempt would not find a fresh broker.
+    const attempts = round === 0 || scenario.isOnce === true ? 1 : ATTEMPTS_MAX;
     for (const [name, runner] of Object.entries(runners)) {
       if (failed.has(name)) continue;
       try {
-        results[name] = await runner(results);
+        const watched = await repeatIfStolen(() => runner(results), attempts);
+        results[name] = watched.result;
+        if (round > 0) all[name] = [...(all[name] ?? []), watched];
       } catch (error) {
         if (name === 'hub') throw error;
         failed.add(name);
         printLine(`bench: ${name} was not measured: ${error instanceof Error ? error.message : error}`);
       }
     }
-    if (round > 0) all.push(results);
   }
   return all;
 }
 
-function summariseRow(scenario: Probe, rounds: readonly Round[], { suite }: RowContext): Row {
+function summariseRow(scenario: Probe, rounds: Rounds, { suite }: RowContext): Row {
   const { name, metric, targets } = scenario;
   const hub = summarise(metric, resultsOf(rounds, 'hub'));
   const peers = Object.fromEntries(
-    [...new Set(rounds.flatMap((round) => Object.keys(round)))]
+    Object.keys(rounds)
       .filter((baseline) => baseline !== 'hub')
       .map((baseline) => [
         baseline,
@@ -70,5 +77,4 @@ function summariseRow(scenario: Probe, rounds: readonly Round[], { suite }: RowC
   return { ...row, bars: checkTargets(targets, row) };
 }
 
-const resultsOf = (rounds: readonly Round[], name: string): Result[] =>
-  rounds.flatMap((round) => round[name] ?? []);
+const resultsOf = (rounds: Rounds, name: string): Result[] => reportableResults(rounds[name] ?? []);

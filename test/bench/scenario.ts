@@ -20,6 +20,7 @@ export const METRICS = {
   residentGrowthMiB: 'MiB growth',
   idleConnectionKiB: 'KiB/connection',
   mainThreadMicrosecondsPerRecord: 'µs of the main thread/record',
+  stolenPercent: '% stolen',
 } as const;
 
 export type Metric = keyof typeof METRICS;

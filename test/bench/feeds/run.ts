@@ -8,6 +8,7 @@ import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
 import { integerOption } from '../fleet/options.ts';
 import { builtProgramOf } from '../paired/other-checkout.ts';
 import { formatNumber } from '../statistics.ts';
+import { NO_LATENCY, repeatIfStolen } from '../stolen-time.ts';
 import { Feed, PROMPT_LAG_MS } from './feed.ts';
 import { startFeedHub } from './feed-hub.ts';
 import { FEED_ROWS, type FeedRow } from './rows.ts';
@@ -22,6 +23,7 @@ const COLUMNS = [
   'Longest silence (ms)',
   'CPU per delivery (ns)',
   'Recovers',
+  'Stolen time (%)',
 ];
 
 const { values } = parseArgs({
@@ -71,12 +73,24 @@ for (const row of rows) {
   const rate = Math.ceil((fullRate * percent) / 100);
   if (rate === 0) throw new Error(`${reference} delivered nothing in the row ${row.name}.`);
   for (const checkout of checkouts) {
-    const figures = await withFeed(checkout, row, (feed) => feed.runWithStall(rate, 1000 * seconds));
-    const { finalLagMs, peakLagMs, longestSilenceMs, cpuMicrosecondsPerDelivery } = figures;
+    const { result, stolenPercent, isDisturbed } = await repeatIfStolen(() =>
+      withFeed(checkout, row, (feed) => feed.runWithStall(rate, 1000 * seconds)),
+    );
+    const { finalLagMs, peakLagMs, longestSilenceMs, ...costs } = result;
+    const lags = { finalLagMs, peakLagMs, longestSilenceMs };
     const recovers = finalLagMs <= PROMPT_LAG_MS && longestSilenceMs < SILENCE_MS_MAX;
-    const numbers = [rate, finalLagMs, peakLagMs, longestSilenceMs, 1000 * cpuMicrosecondsPerDelivery];
-    printRow([row.name, basename(resolve(checkout)), ...numbers.map(formatNumber), recovers ? 'yes' : 'no']);
-    results.push({ row: row.name, checkout, secured, rate, ...figures, recovers });
+    const timed = (cell: string) => (isDisturbed ? NO_LATENCY : cell);
+    printRow([
+      row.name,
+      basename(resolve(checkout)),
+      formatNumber(rate),
+      ...Object.values(lags).map(formatNumber).map(timed),
+      formatNumber(1000 * costs.cpuMicrosecondsPerDelivery),
+      timed(recovers ? 'yes' : 'no'),
+      formatNumber(stolenPercent),
+    ]);
+    const figures = { ...costs, stolenPercent, ...(!isDisturbed && { ...lags, recovers }) };
+    results.push({ row: row.name, checkout, secured, rate, ...figures });
     if (values.json !== undefined) writeFileSync(values.json, `${JSON.stringify(results, undefined, 2)}\n`);
   }
 }

@@ -1,5 +1,6 @@
 // Entry point of `npm run bench:beside`; see test/bench/README.md. Prints the fleet's latencies beside each bulk load.
-import { writeFileSync } from 'node:fs';
+import { mkdtempSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { killChildrenExcept, runningChildren } from '../../helpers/child.ts';
@@ -12,6 +13,7 @@ import { builtProgramOf } from '../paired/other-checkout.ts';
 import { rendezvous } from '../paired/rendezvous.ts';
 import { processCpuSeconds } from '../process-usage.ts';
 import { formatNumber, percentile } from '../statistics.ts';
+import { ATTEMPTS_MAX, NO_LATENCY, repeatIfStolen, type Watched } from '../stolen-time.ts';
 import { BulkClients, TIMEOUT_MS } from './bulk-clients.ts';
 import { BULK_LOADS, type BulkLoad } from './bulk-loads.ts';
 import { Fleet } from './fleet.ts';
@@ -30,6 +32,7 @@ const COLUMNS = [
   'Until idle (s)',
   'CPU (s)',
   'MQTT deliveries',
+  'Stolen time (%)',
 ];
 
 const { values } = parseArgs({
@@ -83,35 +86,42 @@ async function measure(
   clients: BulkClients,
   pid: number,
   fleetShare: number,
-): Promise<number[]> {
+): Promise<Watched<{ readonly latenciesMs: number[]; readonly costs: number[] }>> {
   const children = runningChildren();
   await load.prepare?.(clients);
   await awaitIdle(pid, 0);
   await clients.run('sync');
   const earlierDeliveries = await countDeliveries(clients);
   await awaitPair();
-  const [startMs, earlierCpuSeconds] = [performance.now(), processCpuSeconds(pid)];
-  const elapsedSeconds = () => (performance.now() - startMs) / 1000;
-  fleet.startTraffic();
-  await load.work(clients);
-  const loadSeconds = elapsedSeconds();
-  await load.settle?.(clients);
-  await awaitIdle(pid, fleetShare);
-  const costs = [loadSeconds, elapsedSeconds(), processCpuSeconds(pid) - earlierCpuSeconds];
-  costs.push((await countDeliveries(clients)) - earlierDeliveries);
-  const { commandsMs, readingsMs } = await fleet.stopAndTakeLatencies(TIMEOUT_MS);
+  const round = await repeatIfStolen(async () => {
+    const [startMs, earlierCpuSeconds] = [performance.now(), processCpuSeconds(pid)];
+    const elapsedSeconds = () => (performance.now() - startMs) / 1000;
+    fleet.startTraffic();
+    await load.work(clients);
+    const loadSeconds = elapsedSeconds();
+    await load.settle?.(clients);
+    await awaitIdle(pid, fleetShare);
+    const costs = [loadSeconds, elapsedSeconds(), processCpuSeconds(pid) - earlierCpuSeconds];
+    costs.push((await countDeliveries(clients)) - earlierDeliveries);
+    const { commandsMs, readingsMs } = await fleet.stopAndTakeLatencies(TIMEOUT_MS);
+    const latenciesMs = [
+      percentile(commandsMs, 0.5),
+      percentile(commandsMs, 0.99),
+      percentile(readingsMs, 0.99),
+    ];
+    return { latenciesMs, costs };
+  }, 1);
   await killChildrenExcept(children);
   await awaitPair();
-  return [percentile(commandsMs, 0.5), percentile(commandsMs, 0.99), percentile(readingsMs, 0.99), ...costs];
+  return round;
 }
 
-keepDefaultIoThreads();
-process.stdout.write(`${JSON.stringify(describeMachine(memoryMiB * 2 ** 20))}\n\n`);
-const directory = temporaryDirectory();
-try {
-  const generators = await Generators.build(directory.path);
+/** Returns the loads that are to be repeated. They need a new hub, because a load can compress or compact its data only once. */
+async function measureOnNewHub(selected: readonly BulkLoad[], mayRepeat: boolean): Promise<BulkLoad[]> {
+  const directory = mkdtempSync(join(scratch.path, 'hub-'));
+  const generators = await Generators.build(directory);
   const target = await startHubTarget({
-    directory: directory.path,
+    directory,
     program,
     nodes: 1,
     unrelatedPartitions: 0,
@@ -122,7 +132,7 @@ try {
     toml: '[storage]\ncheck_interval = "2s"\n[[listener]]\nname = "http"\nprotocol = "http"\nbind = "127.0.0.1:0"',
   });
   const hub = target.hubs[0]!;
-  const clients = new BulkClients(hub, program, generators, directory.path);
+  const clients = new BulkClients(hub, program, generators, directory);
   const fleet = await Fleet.open(target, {
     devices,
     readsSettings: false,
@@ -138,20 +148,46 @@ try {
   await sleep(WARM_UP_MS);
   const fleetShare = await cpuShare(hub.pid, 3);
   await fleet.stopAndTakeLatencies(TIMEOUT_MS);
-  printRow(COLUMNS);
-  printRow(COLUMNS.map(() => '---'));
-  const results: object[] = [];
-  for (const load of loads) {
-    const figures = await measure(load, fleet, clients, hub.pid, fleetShare);
-    printRow([load.name, ...figures.map(formatNumber)]);
+  const disturbed: BulkLoad[] = [];
+  for (const load of selected) {
+    const { result, stolenPercent, isDisturbed } = await measure(load, fleet, clients, hub.pid, fleetShare);
+    if (isDisturbed && mayRepeat) {
+      disturbed.push(load);
+      continue;
+    }
+    // Paired runs lose the same time, so their ratio still holds.
+    const hasLatency = !isDisturbed || values.pair !== undefined;
+    const figures = [
+      ...result.latenciesMs.map((ms) => (hasLatency ? ms : undefined)),
+      ...result.costs,
+      stolenPercent,
+    ];
+    printRow([
+      load.name,
+      ...figures.map((figure) => (figure === undefined ? NO_LATENCY : formatNumber(figure))),
+    ]);
     results.push(Object.fromEntries([load.name, ...figures].map((cell, index) => [COLUMNS[index], cell])));
   }
-  if (values.json !== undefined) writeFileSync(values.json, JSON.stringify(results));
+  await fleet.close();
   await target.close();
+  return disturbed;
+}
+
+keepDefaultIoThreads();
+process.stdout.write(`${JSON.stringify(describeMachine(memoryMiB * 2 ** 20))}\n\n`);
+printRow(COLUMNS);
+printRow(COLUMNS.map(() => '---'));
+const scratch = temporaryDirectory();
+const results: object[] = [];
+try {
+  let pending: readonly BulkLoad[] = loads;
+  for (let attempt = 1; pending.length > 0; attempt++)
+    pending = await measureOnNewHub(pending, attempt < ATTEMPTS_MAX && values.pair === undefined);
+  if (values.json !== undefined) writeFileSync(values.json, JSON.stringify(results));
 } finally {
   for (const report of takeUnexpectedExits()) process.stderr.write(`${report}\n`);
   await killChildrenExcept(new Set());
-  directory.remove();
+  scratch.remove();
 }
 // The clients would otherwise keep reconnecting.
 process.exit(0);

@@ -1,10 +1,10 @@
 // An MQTT 3.1.1 device with a persistent session, a retained will and its own subscription. On every connection it
 // subscribes again and publishes a retained "online".
-import { connect, type Socket } from 'node:net';
-import { connect as connectTls, createSecureContext, type SecureContext } from 'node:tls';
+import type { Duplex } from 'node:stream';
 import { generate, type Packet, parser } from 'mqtt-packet';
 import { LOOPBACK } from '../../helpers/ports.ts';
 import { SeededRandom } from '../../simulation/random.ts';
+import { type DeviceTls, openSocket } from './device-sockets.ts';
 import type { Ledger } from './ledger.ts';
 
 export const BROADCAST_TOPIC = 'commands/@all';
@@ -16,19 +16,15 @@ const READING_IDS = 60_000;
 const DEVICES_PER_ADDRESS = 500;
 /** All devices share one thread, which cannot finish thousands of interleaved TLS handshakes before they time out. */
 const HANDSHAKES_MAX = 500;
-const handshakes = new Set<Socket>();
+const handshakes = new Set<Duplex>();
 
 const nameOf = (number: number): string => `unit-${number}`;
 export const deviceNames = (length: number): string[] =>
   Array.from({ length }, (_, number) => nameOf(number));
 
-/** Node would also offer a post-quantum key exchange, which the hub accepts and Debian 12's Mosquitto does not. */
-export const deviceContext = (ca: string | Buffer, isPostQuantum = false): SecureContext =>
-  createSecureContext({ ca, ecdhCurve: isPostQuantum ? 'X25519MLKEM768' : 'X25519' });
-
 export interface DeviceOptions {
   readonly ports: readonly number[];
-  readonly secureContext: SecureContext | undefined;
+  readonly tls: DeviceTls | undefined;
   readonly loginOf: ((name: string) => { readonly username: string; readonly password: Buffer }) | undefined;
   /** The device retains its settings once, and is online only when it has read them. */
   readonly readsSettings: boolean;
@@ -56,7 +52,7 @@ export class Device {
   readonly #random: SeededRandom;
   #hasBeenOnline = false;
   #readingCount = 0;
-  #socket: Socket | undefined;
+  #socket: Duplex | undefined;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(number: number, options: DeviceOptions) {
@@ -102,16 +98,15 @@ export class Device {
       this.start();
       return;
     }
-    const { ports, secureContext, loginOf, readsSettings, retryMs } = this.#options;
+    const { ports, tls, loginOf, readsSettings, retryMs } = this.#options;
     const port = ports[(this.#number + this.attempts++) % ports.length]!;
     const localAddress = `127.0.0.${1 + Math.floor(this.#number / DEVICES_PER_ADDRESS)}`;
-    const address = { host: LOOPBACK, port, localAddress };
-    const socket = secureContext ? connectTls({ ...address, secureContext }) : connect(address);
-    if (secureContext) {
+    const socket = openSocket(this.#number, { host: LOOPBACK, port, localAddress, tls });
+    if (tls) {
       handshakes.add(socket);
       for (const event of ['secureConnect', 'close']) socket.once(event, () => handshakes.delete(socket));
     }
-    this.#socket = socket.setNoDelay();
+    this.#socket = socket;
     this.#unacknowledged.clear();
     this.#awaited.add('subscribe').add('online');
     if (readsSettings) this.#awaited.add('settings');

@@ -10,8 +10,8 @@ import {
 } from '../../helpers/hub-process.ts';
 import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
 import { describeMachine } from '../machine.ts';
+import { residentMiB } from '../process-usage.ts';
 import { printJson } from '../report.ts';
-import { percentile } from '../statistics.ts';
 import { Fleet } from './fleet.ts';
 import { startHubTarget } from './hub-target.ts';
 import { integerOption } from './options.ts';
@@ -29,6 +29,7 @@ const { values } = parseArgs({
     steady: { type: 'string', default: '300' },
     outage: { type: 'string', default: '15' },
     timeout: { type: 'string', default: '120' },
+    'silent-after': { type: 'string', default: '0' },
     until: { type: 'string' },
     secure: { type: 'boolean', default: false },
     'post-quantum': { type: 'boolean', default: false },
@@ -51,23 +52,12 @@ const durations = {
   steadyMs: 1000 * integer('steady', 0),
   outageMs: 1000 * integer('outage', 0),
   timeoutMs: 1000 * integer('timeout', 1),
+  silentAfterMs: 1000 * integer('silent-after', 0),
 };
-if (!values.secure && (values.heap || values['post-quantum']))
-  throw new Error('--heap and --post-quantum need --secure.');
-if (values.secure && (values.settings || values.nodes !== '1' || unrelatedPartitions > 0))
-  throw new Error('--secure runs the generated file, so it excludes --settings, --nodes and --unrelated.');
-
-/** Beyond the p95, a short phase shows only whether a full garbage collection fell into it. */
-async function steadyLatencies(fleet: Fleet) {
-  const { readingsMs, commandsMs } = await fleet.stopAndTakeLatencies(durations.timeoutMs);
-  fleet.overlapsCommands = false;
-  const shares = Object.entries({ P50: 0.5, P95: 0.95, P99: 0.99, P999: 0.999, Max: 1 });
-  return Object.fromEntries([
-    ['messages', readingsMs.length + commandsMs.length],
-    ...shares.map(([name, share]) => [`reading${name}Ms`, percentile(readingsMs, share)]),
-    ...shares.map(([name, share]) => [`command${name}Ms`, percentile(commandsMs, share)]),
-  ]);
-}
+if (!values.secure && (values.heap || values['post-quantum'] || durations.silentAfterMs > 0))
+  throw new Error('--heap, --post-quantum and --silent-after need --secure.');
+if (values.secure && (values.settings || unrelatedPartitions > 0))
+  throw new Error('--secure runs the generated file, so it excludes --settings and --unrelated.');
 
 keepDefaultIoThreads();
 const machine = {
@@ -90,8 +80,14 @@ try {
     usesPasswords: values.passwords,
     memoryMiB,
     connections: 2 * devices,
+    ...(durations.silentAfterMs > 0 && {
+      toml: `mqtt.silent_after = { "*" = "${durations.silentAfterMs}ms" }`,
+    }),
   });
-  if ('addSeconds' in target) printJson({ phase: 'devices add', passed: true, seconds: target.addSeconds });
+  if ('addSeconds' in target) {
+    const memory = { residentMiB: Math.max(...target.pids.map(residentMiB)) };
+    printJson({ phase: 'devices add', passed: true, seconds: target.addSeconds, ...memory });
+  }
   const fleet = await Fleet.open(target, {
     devices,
     readsSettings: values.settings,
@@ -101,12 +97,10 @@ try {
     commandsPerSecond: 0.1 * rate,
     unrelatedPerSecond: unrelatedPartitions / 10,
   });
-  fleet.overlapsCommands = true;
   for await (const result of runPhases(target, fleet, durations)) {
     const passed = result.passed && result.peakMiB <= memoryMiB;
     hasPassed &&= passed;
-    const latencies = result.passed && result.phase === 'steady traffic' && (await steadyLatencies(fleet));
-    printJson({ ...result, ...latencies, passed });
+    printJson({ ...result, passed });
     if (result.phase === values.until) break;
     // The later phases need a complete fleet.
     if (!result.passed && result.phase !== 'clean stop') break;

@@ -1,15 +1,15 @@
-// One hub that runs the file of `polylog init --fleet`, with a login from `polylog devices add` for each device.
+// One hub, or a cluster, that runs the file of `polylog init --fleet`, with a login from `polylog devices add` for each device.
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { run } from '../../helpers/child.ts';
-import { startConfiguredHub } from '../../helpers/hub-process.ts';
 import { mergeToml } from '../../helpers/merge-toml.ts';
-import { addressOf, freePort } from '../../helpers/ports.ts';
-import { BROADCAST_TOPIC, deviceContext, deviceNames } from './device.ts';
+import { freePort } from '../../helpers/ports.ts';
+import { BROADCAST_TOPIC, deviceNames } from './device.ts';
+import { deviceTls } from './device-sockets.ts';
 import { HEAP_REPORT_OPTIONS, requestHeapReport } from './heap-report.ts';
-import { heapOptions, stopHub } from './hub-target.ts';
 import { openKafkaBackend } from './kafka-backend.ts';
-import type { FleetTarget } from './target.ts';
+import { type NodesOptions, startNodes } from './nodes.ts';
+import type { FleetTarget, Message } from './target.ts';
 
 /** With a post-quantum key exchange, 1 GiB holds fewer than 9,000 devices. */
 export const SECURED_MEMORY_MIB = 2048;
@@ -17,11 +17,10 @@ const COMMAND_TIMEOUT_MS = 1_800_000;
 /** The file of release 0.7.0 has no topic for all devices. */
 const BROADCAST_RULE = `\n[[access]]\nuser = "*"\nallow = ["read"]\nmqtt = "${BROADCAST_TOPIC}"\n`;
 
-export interface SecuredTargetOptions {
-  readonly directory: string;
-  readonly program: string;
+export interface SecuredTargetOptions extends NodesOptions {
   readonly devices: number;
-  readonly memoryMiB: number;
+  /** Settings to merge into the generated file. */
+  readonly toml?: string;
   readonly isPostQuantum?: boolean;
   /** Enables `heapReport`. */
   readonly reportsHeap?: boolean;
@@ -33,9 +32,8 @@ export interface SecuredTarget extends FleetTarget {
 }
 
 export async function startSecuredTarget(options: SecuredTargetOptions): Promise<SecuredTarget> {
-  const { program, devices, memoryMiB } = options;
+  const { program, devices } = options;
   const home = join(options.directory, 'fleet');
-  const config = join(home, 'polylog.toml');
   const read = (name: string) => readFileSync(join(home, name), 'utf8').trim();
   const polylog = (command: string, environment = {}) =>
     run(process.execPath, [program, ...command.split(' ')], {
@@ -46,20 +44,21 @@ export async function startSecuredTarget(options: SecuredTargetOptions): Promise
   mkdirSync(home);
   await polylog('init --fleet --host localhost');
 
-  const adminAddress = addressOf(await freePort());
-  let text = read('polylog.toml').replace(addressOf(9640), adminAddress);
-  for (const port of [9093, 8883, 8084, 9643]) text = text.replaceAll(`:${port}"`, `:${await freePort()}"`);
-  if (!text.includes(BROADCAST_TOPIC)) text += BROADCAST_RULE;
-  const settings = `server.memory_limit = "${memoryMiB}MiB"\nlog.format = "json"\nkafka.group_initial_rebalance_delay = "0s"`;
-  writeFileSync(config, mergeToml(text, settings));
-  const preload = options.reportsHeap ? HEAP_REPORT_OPTIONS : [];
-  const start = () => startConfiguredHub(home, config, [...heapOptions(memoryMiB), ...preload], program);
-  const hubs = [await start()];
-  const { kafkaPort, mqttPort } = hubs[0]!;
+  const configure = async () => {
+    let text = read('polylog.toml').replaceAll(/\$\{POLYLOG_CONFIG_DIR\}/g, home);
+    for (const port of [9093, 8883, 8084, 9643, 9640])
+      text = text.replaceAll(`:${port}"`, `:${await freePort()}"`);
+    if (!text.includes(BROADCAST_TOPIC)) text += BROADCAST_RULE;
+    // `startConfiguredHub` finds the admin port by this name.
+    return mergeToml(text.replace('name = "local"', 'name = "http"'), options.toml ?? '');
+  };
+  const running = await startNodes(options, configure, options.reportsHeap ? HEAP_REPORT_OPTIONS : []);
+  const { hubs } = running;
+  const kafkaPorts = hubs.map(({ kafkaPort }) => kafkaPort);
 
   writeFileSync(join(home, 'names.txt'), deviceNames(devices).join('\n'));
   const startMs = performance.now();
-  await polylog(`devices add --from names.txt --out devices.json --admin http://${adminAddress}`, {
+  await polylog(`devices add --from names.txt --out devices.json --admin ${hubs[0]!.adminUrl}`, {
     POLYLOG_USER: 'admin',
     POLYLOG_PASSWORD: read('admin.password'),
   });
@@ -67,21 +66,21 @@ export async function startSecuredTarget(options: SecuredTargetOptions): Promise
   const rows: { username: string; password: string }[] = JSON.parse(read('devices.json'));
   const passwords = new Map(rows.map(({ username, password }) => [username, password]));
   const ca = read('ca.pem');
-  return {
+  const headers = { authorization: `Basic ${btoa(`admin:${read('admin.password')}`)}` };
+  return Object.assign(running, {
     addSeconds,
     access: {
-      ports: [mqttPort],
-      secureContext: deviceContext(ca, options.isPostQuantum),
-      loginOf: (username) => ({ username, password: Buffer.from(passwords.get(username)!) }),
-    },
-    get pids() {
-      return hubs.map(({ pid }) => pid);
+      ports: hubs.map(({ mqttPort }) => mqttPort),
+      tls: deviceTls(ca, options.isPostQuantum),
+      loginOf: (username: string) => ({ username, password: Buffer.from(passwords.get(username)!) }),
     },
     heapReport: async () => (options.reportsHeap && hubs[0] ? requestHeapReport(hubs[0]) : undefined),
-    openBackend: (onMessage) =>
-      openKafkaBackend([kafkaPort], onMessage, { ca, password: read('backend.password') }),
-    stopNode: (signal) => stopHub(hubs.pop()!, signal),
-    startNode: async () => void hubs.push(await start()),
-    close: async () => hubs.pop()?.kill(),
-  };
+    openBackend: (onMessage: (message: Message) => void) =>
+      openKafkaBackend(kafkaPorts, onMessage, { ca, password: read('backend.password') }),
+    async get(path: string): Promise<unknown> {
+      const response = await fetch(`${hubs[0]!.adminUrl}/api/v1/${path}`, { headers });
+      if (!response.ok) throw new Error(`GET ${path}: ${response.status} ${await response.text()}`);
+      return response.json();
+    },
+  });
 }

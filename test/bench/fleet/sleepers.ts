@@ -38,7 +38,13 @@ keepDefaultIoThreads();
 printJson(describeMachine(memoryMiB * 2 ** 20));
 const directory = temporaryDirectory();
 try {
-  const target = await startSecuredTarget({ directory: directory.path, program, devices, memoryMiB });
+  const target = await startSecuredTarget({
+    directory: directory.path,
+    program,
+    devices,
+    memoryMiB,
+    nodes: 1,
+  });
   const usage = async () => {
     const pid = target.pids[0]!;
     await whenQuiet(pid);

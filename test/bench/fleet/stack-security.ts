@@ -6,7 +6,8 @@ import kafkajs from 'kafkajs';
 import { createCertificates } from '../../helpers/certificates.ts';
 import { run } from '../../helpers/child.ts';
 import { addressOf, freePort } from '../../helpers/ports.ts';
-import { BROADCAST_TOPIC, deviceContext, deviceNames } from './device.ts';
+import { BROADCAST_TOPIC, deviceNames } from './device.ts';
+import { deviceTls } from './device-sockets.ts';
 
 const MOSQUITTO_RULES = `pattern write readings/%u/#
 pattern write status/%u/#
@@ -70,7 +71,7 @@ export async function createStackSecurity(directory: string, devices: number) {
     ],
     connectorArguments: [caFile, passwords.get('connector')!],
     backendLogin: { ca, password: passwords.get('backend')! },
-    secureContext: deviceContext(ca),
+    tls: deviceTls(ca),
     loginOf: (username: string) => ({ username, password: Buffer.from(passwords.get(username)!) }),
   };
 }

@@ -64,7 +64,7 @@ export async function startStackTarget(
   );
   await connector.waitFor(/subscribed/);
   return {
-    access: { ports: [port], secureContext: security?.secureContext, loginOf: security?.loginOf },
+    access: { ports: [port], tls: security?.tls, loginOf: security?.loginOf },
     get pids() {
       return [mosquitto.pid, kafka.pid, connector.pid];
     },

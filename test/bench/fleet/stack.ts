@@ -1,20 +1,13 @@
-// Entry point of `npm run bench:stack`; see test/bench/README.md. Runs the fleet against the hub and against the three
-// programs that it replaces. Prints one line of JSON per round, and then a table of the medians.
+// Entry point of `npm run bench:stack`; see test/bench/README.md. Runs the fleet against the hub without and with I/O threads,
+// and against the three programs that it replaces. Prints one line of JSON per turn, and then a table.
 import { parseArgs } from 'node:util';
-import { killChildrenExcept } from '../../helpers/child.ts';
-import { OWN_CHECKOUT, programOf, temporaryDirectory } from '../../helpers/hub-process.ts';
-import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
 import { describeMachine } from '../machine.ts';
-import { formatNumber, median } from '../statistics.ts';
-import { Fleet } from './fleet.ts';
-import { startHubTarget } from './hub-target.ts';
+import { printJson } from '../report.ts';
 import { integerOption } from './options.ts';
-import { SECURED_MEMORY_MIB, startSecuredTarget } from './secured-target.ts';
-import { measureFigures, type System } from './stack-figures.ts';
-import { prepareStack, startStackTarget } from './stack-target.ts';
-import type { FleetTarget } from './target.ts';
+import { DEFAULT_IO_THREADS, measureInTurns, printTable, type Setup, System } from './systems.ts';
 
-const OPEN_MEMORY_MIB = 1024;
+/** The JVM needs far longer than V8 to compile its hot code. */
+const WARM_UP_MS = 75_000;
 
 const { values } = parseArgs({
   options: {
@@ -27,67 +20,31 @@ const { values } = parseArgs({
     open: { type: 'boolean', default: false },
   },
 });
-const devices = integerOption(values, 'devices', 1);
-const rate = integerOption(values, 'rate', 10);
 const steadyMs = 1000 * integerOption(values, 'steady', 1);
 const rounds = integerOption(values, 'rounds', 1);
+const load = {
+  isSecured: !values.open,
+  devices: integerOption(values, 'devices', 1),
+  rate: integerOption(values, 'rate', 10),
+  sensors: integerOption(values, 'sensors', 1),
+};
+const servers: Record<string, Setup['servers']> = {
+  'Mosquitto, Kafka and a connector': { kafkaHeapMiB: integerOption(values, 'kafka-heap', 1) },
+  Polylog: { nodes: 1, ioThreads: 0 },
+  // Without TLS, the default is no threads.
+  ...(load.isSecured && { 'Polylog with I/O threads': { nodes: 1, ioThreads: DEFAULT_IO_THREADS } }),
+};
 
-const memoryMiB = values.open ? OPEN_MEMORY_MIB : SECURED_MEMORY_MIB;
-
-const startHub = (directory: string) =>
-  (values.open ? startHubTarget : startSecuredTarget)({
-    directory,
-    devices,
-    program: programOf(OWN_CHECKOUT),
-    nodes: 1,
-    unrelatedPartitions: 0,
-    usesTls: false,
-    usesPasswords: false,
-    memoryMiB,
-    connections: 2 * devices,
-  });
-const print = (line: string) => process.stdout.write(`${line}\n`);
-
-async function openSystem(name: string, target: FleetTarget): Promise<System> {
-  const fleet = await Fleet.open(target, {
-    devices,
-    readsSettings: false,
-    retryMs: 1000,
-    sensors: integerOption(values, 'sensors', 1),
-    readingsPerSecond: 0.9 * rate,
-    commandsPerSecond: 0.1 * rate,
-    unrelatedPerSecond: 0,
-  });
-  return { name, target, fleet, runs: [] };
-}
-
-const problem = await prepareStack();
-if (problem !== undefined) throw new Error(`The comparison cannot run: ${problem}.`);
-keepDefaultIoThreads();
-print(JSON.stringify(describeMachine(memoryMiB * 2 ** 20)));
-const directory = temporaryDirectory();
+printJson({ ...describeMachine(), ioThreads: `0 and ${DEFAULT_IO_THREADS}` });
 const systems: System[] = [];
 try {
-  systems.push(await openSystem('Polylog', await startHub(directory.path)));
-  systems.push(
-    await openSystem(
-      'Mosquitto, Kafka and a connector',
-      await startStackTarget(directory.path, devices, !values.open, integerOption(values, 'kafka-heap', 1)),
-    ),
-  );
-  await measureFigures(systems, steadyMs, rounds);
-  for (const { fleet } of systems) await fleet.close();
+  for (const name in servers) systems.push(await System.start({ ...load, name, servers: servers[name]! }));
+  for (const system of systems) await system.run('warmUp', Math.min(WARM_UP_MS, 5 * steadyMs));
+  await measureInTurns(systems, 'steady', rounds, steadyMs);
+  await measureInTurns(systems, 'highestRate', rounds);
+  // The crashes come last, because a restarted process is cold.
+  await measureInTurns(systems, 'crash', rounds);
 } finally {
-  for (const { name, target, runs } of systems) {
-    for (const figures of runs) print(JSON.stringify({ system: name, ...figures }));
-    await target.close();
-  }
-  await killChildrenExcept(new Set());
-  directory.remove();
+  for (const system of systems) await system.close();
 }
-print(`\n| Measurement | ${systems.map(({ name }) => name).join(' | ')} |\n|---|---|---|`);
-for (const label of Object.keys(systems[0]!.runs[0]!)) {
-  const cells = systems.map(({ runs }) => formatNumber(median(runs.map((figures) => figures[label]!))));
-  print(`| ${label} | ${cells.join(' | ')} |`);
-}
-process.exit(0);
+printTable(systems);

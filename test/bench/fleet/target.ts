@@ -24,13 +24,15 @@ export interface HeapReport {
 }
 
 export interface FleetTarget {
-  readonly access: Pick<DeviceOptions, 'ports' | 'secureContext' | 'loginOf'>;
+  readonly access: Pick<DeviceOptions, 'ports' | 'tls' | 'loginOf'>;
   /** The running server processes. */
   readonly pids: readonly number[];
   /** @param onMessage receives `readings/#` and `status/#`, in order for each topic */
   openBackend(onMessage: (message: Message) => void): Promise<Backend>;
   /** Undefined unless the hub runs with `heap-report.cjs`. */
   heapReport?(): Promise<HeapReport | undefined>;
+  /** Reads a path below `/api/v1/` as the admin. Only a secured hub has it. */
+  get?(path: string): Promise<unknown>;
   /** Triggers the periodic save of a broker that keeps its sessions in memory. */
   save?(): Promise<void>;
   /** Ends one node. Resolves to whether it stopped cleanly. */

@@ -11,7 +11,8 @@ import type { Row } from './regressions.ts';
 
 const TIMEOUT_MS = 1_200_000;
 
-export type Cost = Pick<Row, 'load' | 'figure' | 'noise'> & { readonly value: number };
+/** A latency has no value if the host stole CPU time in every attempt. */
+export type Cost = Pick<Row, 'load' | 'figure' | 'noise'> & { readonly value: number | undefined };
 
 export interface Area {
   readonly name: string;

@@ -41,7 +41,12 @@ async function measure(area: Area, loads: readonly string[], run: number): Promi
   const [own, released] = ordered(
     await area.measure(ordered([build, release]), loads, scratch.path).finally(scratch.remove),
   );
-  return own!.map(({ value, ...row }, index) => ({ ...row, own: value, released: released![index]!.value }));
+  return own!.flatMap(({ value, ...row }, index) => {
+    const other = released![index]!.value;
+    if (value !== undefined && other !== undefined) return { ...row, own: value, released: other };
+    printLine(`| ${area.name}: ${row.load} | ${row.figure} | | | | 0 | Not reported: stolen CPU time |`);
+    return [];
+  });
 }
 
 keepDefaultIoThreads();
