@@ -1,4 +1,6 @@
 // What a cancellation, an erasure and a removal leave behind, and what the results then say.
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { eventually } from '../../../helpers/wait.ts';
 import { type Fleet, startFleet } from '../../customers/fixture.ts';
@@ -46,7 +48,10 @@ describe.each(['one node', 'replicated'] as const)('%s', (mode) => {
     const send = async (to, id, waitMs) =>
       (await fleet.api('commands', { to, id, payload: id, waitMs })).body;
     expect(await send('@all', 'before', 20_000)).toMatchObject({ counts: { acknowledged: 3 } });
-    await send('a-1', 'own', 20_000);
+    writeFileSync(join(fleet.directory, 'list.txt'), 'a-1\na-10\n');
+    expect(await fleet.polylog('devices send --from list.txt stop --id own --wait 20s')).toMatchObject({
+      exitCode: 0,
+    });
     await first.endAsync();
     await fleet.polylog('devices remove b-1');
     expect(await fleet.polylog('devices erase a-1 b-1 --yes')).toMatchObject({ exitCode: 0 });
@@ -64,8 +69,8 @@ describe.each(['one node', 'replicated'] as const)('%s', (mode) => {
     expect((await fleet.polylog('devices receipts before --missing')).out).toMatch(
       /a-1 +dropped +erased; may have it/,
     );
-    const own = await fleet.polylog('devices receipts own --to a-1');
-    expect(own.err).toContain("the device's erasure may have deleted it");
+    const own = await fleet.polylog('devices receipts own --from list.txt --missing');
+    expect(own.out).toMatch(/^Acknowledged: 1\..*a-1 +not sent +the device's erasure may have deleted it/s);
     const customer = await fleet.person('borg');
     expect((await customer.api('commands/own?to=a-1')).body.error).not.toHaveProperty('hint');
 
