@@ -22,7 +22,8 @@ function ensurePrivate(directory, isAncestor = false) {
 }
 
 // Compiling takes much of a short command's time. `start` changes V8's options, and V8 rejects code cached under others.
-if (process.argv[2] !== 'start') {
+// `restore` and `import` need an empty directory, which may be the one that would get the cache.
+if (!['start', 'restore', 'import'].includes(process.argv[2])) {
   try {
     const caches = process.env.XDG_CACHE_HOME || path.join(homedir(), '.cache');
     const directory = path.resolve(caches, 'polylog');

@@ -49,7 +49,10 @@ export class RestoreTarget {
   }
 
   static async isEmpty(directory: string): Promise<boolean> {
-    return (await fs.readdir(directory)).every((name) => IGNORED_ENTRIES.includes(name));
+    const entries = (await fs.readdir(directory)).filter((name) => !IGNORED_ENTRIES.includes(name));
+    if (entries.join() !== '.cache') return entries.length === 0;
+    // An earlier command has left its compile cache in an otherwise empty home directory.
+    return (await fs.readdir(join(directory, '.cache')).catch(() => [])).join() === 'polylog';
   }
 
   /**

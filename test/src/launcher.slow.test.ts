@@ -13,6 +13,8 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, inject, it } from 'vitest';
 import { Child } from '../helpers/child.ts';
 import { hubConfigText, OWN_PROGRAM, startArguments, temporaryDirectory } from '../helpers/hub-process.ts';
+import { freePort } from '../helpers/ports.ts';
+import { openHub, runCommand } from './cli/run-command.ts';
 
 const repository = join(import.meta.dirname, '..', '..');
 const manifest = JSON.parse(readFileSync(join(repository, 'package.json'), 'utf8'));
@@ -89,4 +91,33 @@ it.runIf(process.getuid?.() === 0)("leaves another user's home alone (needs root
 it('does not create a missing home directory', async () => {
   await cachedFiles(join(home, 'missing'));
   expect(readdirSync(home)).toEqual([]);
+});
+
+it.each([
+  ['as the first command', '', false],
+  ['with the caches in a directory of it', 'caches', false],
+  ['after another command', '', true],
+])('restores into an empty home directory %s', async (_title, caches, hasRun) => {
+  const archive = join(directory.path, 'hub.tar');
+  const hub = await openHub();
+  expect(await runCommand(hub, `backup ${archive}`).finally(() => hub.close())).toMatchObject({
+    exitCode: 0,
+  });
+  if (hasRun) await cachedFiles();
+  const environment = { HOME: home, XDG_CACHE_HOME: caches && join(home, caches) };
+  const restore = () =>
+    new Child(process.execPath, [OWN_PROGRAM, 'restore', archive, home], { environment }).finished;
+  expect((await restore()).code).toBe(0);
+  expect(`${(await restore()).stderr}`).toContain('not empty');
+});
+
+it('accepts an empty home directory for an import, but not one with the caches of other programs', async () => {
+  const environment = { HOME: home, XDG_CACHE_HOME: '' };
+  const source = `127.0.0.1:${await freePort()}`;
+  const importInto = async () =>
+    `${(await new Child(process.execPath, [OWN_PROGRAM, 'import', 'kafka', source, home], { environment }).finished).stderr}`;
+  await cachedFiles();
+  expect(await importInto()).toContain(source);
+  mkdirSync(join(home, '.cache/other'));
+  expect(await importInto()).toContain('not empty');
 });
