@@ -247,7 +247,7 @@ async function publish(
     io.err(
       `warning: -m, -f and --lines are alternatives; only ${message === undefined ? '-f' : '-m'} is used.\n`,
     );
-  const progress: LineProgress = { sent: 0, done: 0 };
+  const progress: LineProgress = { sent: 0, done: 0, refused: 0 };
   const exitCode = await withClient(options, io, async (client) => {
     const userProperties: Record<string, string[]> = Object.create(null);
     for (const pair of property) {
@@ -261,7 +261,7 @@ async function publish(
     const send = (payload: Buffer): Promise<void> => {
       // Check the size here: the hub would close the connection mid-write, and its DISCONNECT reason could be lost.
       if (payload.length > bytesMax) {
-        throw new CommandError(
+        throw new Refusal(
           `The message has ${payload.length} bytes; the hub accepts packets of up to ${bytesMax} (mqtt.max_packet_size).`,
         );
       }
@@ -279,23 +279,31 @@ async function publish(
   return exitCode;
 }
 
+/** The message was certainly not stored. */
+class Refusal extends CommandError {}
+
 interface LineProgress {
   sent: number;
-  /** The leading lines that have been acknowledged, or at QoS 0, written. */
+  /** The leading lines that have been acknowledged or refused, or at QoS 0, written. */
   done: number;
+  refused: number;
 }
 
-function reportProgress({ sent, done }: LineProgress, qos: MqttOptions['qos'], io: CliIo): void {
+function reportProgress({ sent, done, refused }: LineProgress, qos: MqttOptions['qos'], io: CliIo): void {
   if (qos === 0) {
-    if (sent > 0) io.err(`Lines sent without acknowledgement: ${sent}.\n`);
+    if (sent > refused) io.err(`Lines sent without acknowledgement: ${sent - refused}.\n`);
     return;
   }
-  if (done > 0 || sent > 1) io.err(`Lines acknowledged: ${done}.\n`);
-  if (sent > done + 1)
-    io.err(`Later lines up to line ${sent} were already sent, and may have been stored.\n`);
+  if (sent === 0) return;
+  io.err(refused === 0 ? `Lines acknowledged: ${done}.\n` : `Lines stored: ${done - refused}.\n`);
+  if (sent > done) io.err(`Lines ${done + 1} to ${sent} were already sent, and may have been stored.\n`);
+  io.err(`Resume at line ${done + 1}.\n`);
 }
 
-/** Keeps up to `window` lines in flight. It reads more input only when all are acknowledged, so a failure ends it at once. */
+/**
+ * Keeps up to `window` lines in flight. After a refusal it sends no more, but awaits the answers to those.
+ * It reads more input only when all are answered, so a failure ends it at once.
+ */
 async function sendLines(
   io: CliIo,
   { bytesMax, window }: { readonly bytesMax: number; readonly window: number },
@@ -303,25 +311,33 @@ async function sendLines(
   progress: LineProgress,
 ): Promise<void> {
   const { interrupted } = io;
-  const inFlight: Promise<void>[] = [];
+  const inFlight: Promise<unknown>[] = [];
+  let hasFailed = false;
+  const noteFailure = (error: unknown): unknown => {
+    hasFailed = true;
+    return error;
+  };
   const awaitOldest = async (): Promise<void> => {
-    await inFlight[0];
-    void inFlight.shift();
+    const failure = await inFlight.shift();
+    if (failure instanceof Refusal) {
+      io.err(`Line ${progress.done + 1} was refused: ${failure.message}\n`);
+      progress.refused++;
+    } else if (failure !== undefined) throw failure;
     progress.done++;
   };
   for await (const lines of inputLines(io, bytesMax)) {
-    try {
-      for (const line of lines) {
-        if (inFlight.length === window) await awaitOldest();
-        if (interrupted?.aborted === true) break;
-        inFlight.push(send(line));
-        // Only the first failure is awaited.
-        inFlight.at(-1)!.catch(() => undefined);
-        progress.sent++;
+    for (const line of lines) {
+      if (inFlight.length === window) await awaitOldest();
+      if (hasFailed || interrupted?.aborted === true) break;
+      try {
+        inFlight.push(send(line).catch(noteFailure));
+      } catch (error) {
+        inFlight.push(Promise.resolve(noteFailure(error)));
       }
-    } finally {
-      while (inFlight.length > 0) await awaitOldest();
+      progress.sent++;
     }
+    while (inFlight.length > 0) await awaitOldest();
+    if (hasFailed) throw new CommandError(`Lines refused: ${progress.refused}.`);
   }
   if (interrupted?.aborted === true) throw new CommandError('interrupted before the end of the input');
 }
@@ -336,9 +352,10 @@ function publishMessage(
   return new Promise((resolve, reject) => {
     client.publish(topic, payload, options, (error, packet) => {
       if (!error) return resolve();
-      const reason =
-        packet?.cmd === 'puback' || packet?.cmd === 'pubrec' ? packet.properties?.reasonString : undefined;
-      reject(new CommandError(reason === undefined ? error.message : `${error.message}: ${reason}`));
+      if (packet?.cmd !== 'puback' && packet?.cmd !== 'pubrec')
+        return reject(new CommandError(error.message));
+      const reason = packet.properties?.reasonString;
+      reject(new Refusal(reason === undefined ? error.message : `${error.message}: ${reason}`));
     });
   });
 }

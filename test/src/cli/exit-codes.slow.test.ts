@@ -1,7 +1,7 @@
 // No command exits 0 before its work is confirmed.
 import { once } from 'node:events';
 import { createServer as createHttpServer } from 'node:http';
-import { type AddressInfo, createServer, type Server } from 'node:net';
+import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import type { AdminFixture } from '../admin/admin-fixture.ts';
 import { openHub, runCommand } from './run-command.ts';
@@ -66,12 +66,56 @@ it.each([1, 2])('pub --lines at QoS %i stores more lines than its window in orde
   expect((await runCommand(hub, `consume ordered${qos} --format %v`)).out).toBe(lines);
 });
 
-it.each([1, 2])('pub --lines at QoS %i names the lines in flight behind a refused one', async (qos) => {
-  await runCommand(hub, `topics create narrow${qos} -c max.message.bytes=1KiB`);
-  expect(
-    await runCommand(hub, `pub narrow${qos} -l -q ${qos}`, `a\nb\n${'x'.repeat(2000)}\nc\nd\n`),
-  ).toMatchObject(
-    failure(1, /Quota exceeded: .+\nLines acknowledged: 2\.\nLater lines up to line 5 were already sent/),
+const numberedLines = (count: number, bad: readonly number[], badLine: string): string[] =>
+  Array.from({ length: count }, (_none, index) => (bad.includes(index + 1) ? badLine : `${index + 1}`));
+
+it.each([
+  [1, 600, 2000],
+  [2, 600, 2000],
+  [1, 5000, 2000],
+  [1, 600, 2_000_000],
+])(
+  'pub --lines at QoS %i names the refused of %i lines (%i bytes), and resumes exactly',
+  async (qos, count, bytes) => {
+    const topic = `narrow-${qos}-${count}-${bytes}`;
+    await runCommand(hub, `topics create ${topic} -c max.message.bytes=1KiB`);
+    const lines = numberedLines(count, [100, 300], 'x'.repeat(bytes));
+    const refused: number[] = [];
+    for (let skipped = 0; skipped < count;) {
+      const { exitCode, err } = await runCommand(
+        hub,
+        `pub ${topic} -l -q ${qos}`,
+        `${lines.slice(skipped).join('\n')}\n`,
+      );
+      if (exitCode === 0) break;
+      expect([exitCode, err.includes('may have been')]).toEqual([1, false]);
+      for (const [, line] of err.matchAll(/^Line (\d+) was refused: .+/gm))
+        refused.push(skipped + Number(line));
+      const resumeAt = Number(/Resume at line (\d+)\./.exec(err)![1]);
+      expect(resumeAt).toBeLessThanOrEqual(1300);
+      skipped += resumeAt - 1;
+    }
+    expect(refused).toEqual([100, 300]);
+    const stored = (await runCommand(hub, `consume ${topic} --format %v`)).out;
+    expect(stored.trim().split('\n')).toEqual(lines.filter((line) => line.length < bytes));
+  },
+);
+
+it('pub --lines names the lines that a lost connection leaves uncertain', async () => {
+  const [connack, puback] = [Buffer.from([0x20, 3, 0, 0, 0]), Buffer.from([0x40, 2])];
+  // The packet ID follows the fixed header and the topic "a".
+  const answerFirst = (socket: Socket) => (data: Buffer) =>
+    socket.end(Buffer.concat([puback, data.subarray(5, 7)]));
+  const address = await listen(
+    createServer((socket) =>
+      socket.once('data', () => socket.once('data', answerFirst(socket)).write(connack)),
+    ),
+  );
+  expect(await runCommand(hub, `pub a -l -q 1 --url ${address}`, 'a\nb\nc\n')).toMatchObject(
+    failure(
+      3,
+      /lost\nLines acknowledged: 1\.\nLines 2 to 3 .* may have been stored\.\nResume at line 2\.\n$/,
+    ),
   );
 });
 
