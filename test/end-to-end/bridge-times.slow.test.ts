@@ -35,6 +35,51 @@ it.each([
   expect(await readingsOf(target, 'plant')).toEqual(await readingsOf(source, 'plant'));
 });
 
+it.each([
+  ['sends', 0],
+  ['fetches', 0],
+  ['sends', -5 * 60_000],
+  ['fetches', 5 * 60_000],
+])(
+  'keeps the times of a backlog that a bridge %s slowly, from a clock off by %i ms',
+  async (verb, skewMs) => {
+    const clock = new SkippingClock();
+    const remote = await startMockBroker({
+      connack: () => ({ properties: { userProperties: { 'polylog-refusals': 'explicit' } } }),
+    });
+    onTestFinished(remote.close);
+    const centre = await startReloadable(LISTENER + bridgeTo(remote.port, 'in = ["plant/#"]'), { clock });
+    await reaches(centre, { state: 'connected' });
+    const gateway = await clientOf(centre);
+    // The gateway sends them all at once, and each takes two seconds to cross.
+    const sentMs = clock.now();
+    const taken = Array.from({ length: 12 }, (_, index) => sentMs - HOUR_MS + index);
+    for (const [index, timeMs] of taken.entries()) {
+      const name = verb === 'sends' ? 'polylog.timestamp' : 'mqtt.timestamp';
+      const properties = {
+        userProperties: { [name]: `${timeMs + skewMs}`, 'mqtt.waited': `${sentMs - timeMs}` },
+      };
+      if (verb === 'sends') await gateway.publish('plant/meter', '1', { properties });
+      else {
+        const packet = {
+          topic: 'plant/meter',
+          payload: '1',
+          qos: 1,
+          messageId: index + 1,
+          properties,
+        } as const;
+        remote.connections[0]!.send({ cmd: 'publish', ...packet });
+        await reaches(centre, { received: index + 1 });
+      }
+      await clock.skip(2000);
+    }
+    const times = (await readingsOf(centre, 'plant')).map(({ timestampMs }) => timestampMs);
+    const firstMs = skewMs === 0 ? taken[0]! : times[0]!;
+    expect(firstMs).toEqual(near(taken[0]!));
+    expect(times).toEqual(taken.map((_, index) => firstMs + index));
+  },
+);
+
 /** Two hubs whose link is down. The gateway's clock is 14 hours slow. */
 async function slowGateway(verb = 'sends', settings = '') {
   const [gatewayClock, centreClock] = [new SkippingClock(), new SkippingClock()];

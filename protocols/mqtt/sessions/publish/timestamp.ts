@@ -15,9 +15,9 @@ import type { MqttCounters } from '../../counters.ts';
 import { REASON } from '../../reason-codes.ts';
 import { TIMESTAMP_PROPERTY, WAITED_PROPERTY } from '../../wire/output/message-output.ts';
 import type { MessageProperties } from '../../wire/packets/message-properties.ts';
-import { BRIDGE_TOLERANCE_MS } from '../../wire/records/arrival-time.ts';
 import type { DeviceClocks } from './device-clocks.ts';
 import type { PublishRejection, Route } from './routes.ts';
+import { SourceClock } from './source-clock.ts';
 
 const IN_FUTURE = "is in the future; check the sender's clock";
 
@@ -25,6 +25,9 @@ const TIMESTAMP_NAME = Buffer.from(TIMESTAMP_PROPERTY);
 const WAITED_NAME = Buffer.from(WAITED_PROPERTY);
 const VIA_NAME = Buffer.from(VIA_PROPERTY);
 const QUOTED_LENGTH_MAX = 40;
+
+/** By the sender of each connection that has carried a message's wait. */
+const sourceClocks = new WeakMap<object, SourceClock>();
 
 interface TimestampContext {
   readonly hub: Hub;
@@ -34,11 +37,12 @@ interface TimestampContext {
 
 /**
  * Returns undefined if the record gets the hub's time. Call it once `route.partition` has found the topic.
+ * @param sender the same object for all messages of a connection
  * @param receivedAtMs the message's arrival, if that is not now
  */
 export function chosenTimestamp(
   { hub, counters, deviceClocks }: TimestampContext,
-  { clientId, principal }: { readonly clientId: string; readonly principal: Principal },
+  sender: { readonly clientId: string; readonly principal: Principal },
   route: Route,
   properties: MessageProperties,
   bytes: Buffer,
@@ -49,13 +53,16 @@ export function chosenTimestamp(
   if ((value ?? waited) === undefined || properties.isDeferred) return undefined;
   const rules = timestampRules(route.rules!, hub.clock);
   if (rules.logAppendTimeMs >= 0) return undefined;
+  const { clientId, principal } = sender;
   const { mqttTopic } = route;
   const { name: kafkaTopic, config } = route.rules!.topic;
   const arrivalMs = receivedAtMs ?? rules.nowMs;
   // While the hub's own clock is in doubt, the sender may be right.
   const { earliestMs, latestMs } = plausibleTimes(hub.clock, arrivalMs);
   const corrected =
-    waited !== undefined && earliestMs === latestMs ? correctByWait(value, waited, arrivalMs) : undefined;
+    waited !== undefined && earliestMs === latestMs
+      ? correctByWait(sender, value, waited, arrivalMs)
+      : undefined;
   const text = corrected ?? value?.toString('utf8', 0, TIME_LENGTH_MAX + 1);
   if (text === undefined) return undefined;
   const time = parseTimeHeader(text);
@@ -87,14 +94,31 @@ export function statedTimestamp(hub: Hub, properties: MessageProperties, bytes: 
 }
 
 /**
- * Dates a bridged message by this hub's clock, if the time from its source contradicts its wait there.
+ * Dates a bridged message by this hub's clock, if its source's clock is wrong or unset.
  * Overwrites `value` with the result, which subscribers and the next bridge would otherwise take for the reading's own time.
  */
-function correctByWait(value: Buffer | undefined, waited: Buffer, arrivalMs: number): string | undefined {
-  const timeMs = Math.round(arrivalMs - Number(waited.toString()));
-  if (!(timeMs > 0) || Math.abs(Number(value?.toString()) - timeMs) <= BRIDGE_TOLERANCE_MS) return undefined;
-  const text = String(timeMs);
-  if (value?.length === text.length) value.write(text);
+function correctByWait(
+  sender: object,
+  value: Buffer | undefined,
+  waited: Buffer,
+  arrivalMs: number,
+): string | undefined {
+  const waitedMs = Number(waited.toString());
+  if (!(waitedMs >= 0 && waitedMs < arrivalMs)) return undefined;
+  const statedMs = Number(value?.toString());
+  let timeMs = arrivalMs - waitedMs;
+  if (Number.isFinite(statedMs)) {
+    const clock = sourceClocks.getOrInsertComputed(sender, () => new SourceClock());
+    const errorMs = clock.observe(statedMs + waitedMs, arrivalMs);
+    if (errorMs === 0) return undefined;
+    timeMs = statedMs + errorMs;
+  }
+  const text = String(Math.round(timeMs));
+  if (value?.length === text.length) {
+    value.write(text);
+    // A publish that has to wait comes here again. The wait is never stored.
+    waited.fill('-');
+  }
   return text;
 }
 
