@@ -55,6 +55,18 @@ const services = ({
     create: ({ hub }) => ({ service: hub.schemas }),
   },
   {
+    // Before the front ends, which must withhold a moved device's first message.
+    name: 'payload-times',
+    isNeeded: ({ history }) => history.rules.length > 0,
+    create: async ({ hub, config }) => {
+      const { payloadTimesOf } = await import('./series/payload-times.ts');
+      const reconfigure = ({ history }: BrokerConfig): void => {
+        hub.erasures.withheld.payloadTimes = payloadTimesOf(history.rules);
+      };
+      return { service: { start: async () => reconfigure(config), close() {} }, reconfigure };
+    },
+  },
+  {
     name: 'kafka',
     protocols: ['kafka'],
     create: async ({ hub, config, source }) => {

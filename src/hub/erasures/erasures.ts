@@ -1,6 +1,12 @@
 // Implements the port's `Erasures`, and changes their stored state.
 
-import type { ErasedMessages, Erasures, Hub, SecurityError } from '../../../protocols/port/index.ts';
+import type {
+  ErasedMessages,
+  Erasures,
+  Hub,
+  PayloadBytes,
+  SecurityError,
+} from '../../../protocols/port/index.ts';
 import type { MetaStore } from '../../../storage/index.ts';
 import { StoredMap } from '../stored-map.ts';
 import { type Cutoff, ERASED_TOPIC_PREFIX, ErasureRecords, type ErasureRequest } from './records.ts';
@@ -75,8 +81,8 @@ export class StoredErasures implements Erasures {
     return this.#pendingSelection.includesDelayed(mqttTopic(), acceptedAtMs);
   }
 
-  withholds(mqttTopic: string, timestampMs: number): boolean {
-    return this.withheld.withholds(mqttTopic, timestampMs);
+  withholds(mqttTopic: string, timestampMs: number | undefined, payload: PayloadBytes): boolean {
+    return this.withheld.withholds(mqttTopic, timestampMs, payload);
   }
 
   onErased(listener: (messages: ErasedMessages) => Promise<void>): () => void {

@@ -77,6 +77,52 @@ describe.each(['one node', 'replicated'] as const)('%s', { timeout: 120_000 }, (
     expect((await fleet.polylog('status')).out).not.toContain('withheld');
   });
 
+  test("withholds a JSON message with a reading from the former customer's time", async () => {
+    const readings = (level: string, rule: string) =>
+      `[[readings]]\nmatch = "readings/+/${level}"\ntime = "at"\n${rule}\n`;
+    const toml =
+      readings('list', 'each = "items"') + readings('prompt', 'lateness = "0s"') + readings('#', '');
+    const fleet = await startFleet(mode, { toml });
+    const bob = await (await fleet.person('borg')).connect();
+    await bob.subscribeAsync('readings/#', { qos: 1 });
+    const at = Date.now();
+    await run(fleet, 'devices assign a-1 --customer borg --erase');
+    const truck = await fleet.device('a-1', { protocolVersion: 4 });
+    const withheld = [
+      ['a-1/gps', { at, v: 1 }],
+      ['a-1/gps', { at: new Date(at).toISOString(), v: 2 }],
+      [
+        'a-1/list',
+        {
+          items: [
+            { at: Date.now(), v: 3 },
+            { at, v: 4 },
+          ],
+        },
+      ],
+    ] as const;
+    const shown = [
+      ['a-1/gps', { v: 5 }],
+      ['a-1/gps', { at: 5000, v: 6 }],
+      ['a-1/gps', `at ${at}`],
+      ['a-1/prompt', { at, v: 7 }],
+      ['a-1/list', { items: [{ at: Date.now(), v: 8 }] }],
+    ] as const;
+    for (const [topic, value] of [...withheld, ...shown])
+      await truck.publishAsync(`readings/${topic}`, JSON.stringify(value), { qos: 1, retain: true });
+    await fleet.api('mqtt/publish', { topic: 'readings/a-1/api', payload: JSON.stringify({ at }) });
+    await (await fleet.device('b-1')).publishAsync('readings/b-1', JSON.stringify({ at }), { qos: 1 });
+    const textOf = ([topic, value]) => `readings/${topic} ${JSON.stringify(value)}`;
+    await bob.receives(textOf(['b-1', { at }]));
+    expect(bob.received).toEqual([...shown, ['b-1', { at }]].map(textOf));
+    expect((await run(fleet, 'consume $withheld/# --format %v')).trim().split('\n').sort()).toEqual(
+      [...withheld.map(([, value]) => value), { at }].map((value) => JSON.stringify(value)).sort(),
+    );
+    await eventually(async () =>
+      expect((await fleet.polylog('status')).out).toMatch(/withheld.*a-1|a-1.*withheld/),
+    );
+  });
+
   test("a customer's sessions get the readings that arrive while an erasure waits", async () => {
     const fleet = await startFleet(mode);
     const borg = await fleet.person('borg');

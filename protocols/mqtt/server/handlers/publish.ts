@@ -114,16 +114,17 @@ function append(client: ConnectedClient, publish: Publish, route: Route): Handle
   if (partition.topic === OVERFLOW_TOPIC) client.context.routes.reportOverflow(route, client.session.owner);
   const brokenRule = checkMessage(route, end - start);
   if (brokenRule !== undefined) return reject(client, publish, route, brokenRule);
+  let statedMs: number | undefined;
   if (version === 5 && properties.userPropertyCount > 0) {
     const chosen = chosenTimestamp(client.context, client.session, route, properties, bytes, receivedAtMs);
     if (typeof chosen === 'object') return reject(client, publish, route, chosen);
-    const { hub, routes } = client.context;
-    const withheld = routes.withheld(route, chosen ?? statedTimestamp(hub, properties, bytes));
-    if (withheld !== undefined) {
-      publish.retain = false;
-      return append(client, publish, withheld);
-    }
     publish.chosenMs = chosen;
+    statedMs = chosen ?? statedTimestamp(client.context.hub, properties, bytes);
+  }
+  const withheld = client.context.routes.withheld(route, statedMs, publish);
+  if (withheld !== undefined) {
+    publish.retain = false;
+    return append(client, publish, withheld);
   }
   if (publish.qos === 2 && client.session.durable !== undefined) {
     const checkpointWrite = client.session.durable.received.prepare(partition);

@@ -209,13 +209,14 @@ function dateAndPublish(
   route: Route,
   verdict: ValueVerdict | undefined,
 ): Outcome | Promise<Outcome> {
-  const { properties, bytes } = message;
+  const { properties, bytes, payload } = message;
   // The topic may have been deleted meanwhile.
   const chosenMs = route.rules && chosenTimestamp(context, author, route, properties, bytes);
   if (typeof chosenMs === 'object') return chosenMs;
   const withheld = context.routes.withheld(
     route,
     chosenMs ?? statedTimestamp(context.hub, properties, bytes),
+    { bytes: payload, payloadStart: 0, payloadEnd: payload.length },
   );
   return withheld === undefined
     ? publishTo(context, author, message, route, verdict, chosenMs)

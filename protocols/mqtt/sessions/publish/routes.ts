@@ -14,7 +14,15 @@ import { parseSparkplugTopic } from '../../../mapping/sparkplug-topic.ts';
 import { isTopicName, levelCount, QUEUE_PREFIX } from '../../../mapping/topic-filter.ts';
 import { isMqttUtf8 } from '../../../mapping/utf8.ts';
 import { WITHHELD_PREFIX } from '../../../mapping/withheld-topic.ts';
-import type { Hub, Partition, Principal, Published, TopicError, TopicView } from '../../../port/index.ts';
+import type {
+  Hub,
+  Partition,
+  PayloadBytes,
+  Principal,
+  Published,
+  TopicError,
+  TopicView,
+} from '../../../port/index.ts';
 import { DELAYED_PREFIX, parseDelayedName } from '../../../records/delay-topic.ts';
 import { closedTopic, topicRules, type WriteRules } from '../../../writes/topic-rules.ts';
 import { MqttError, malformed } from '../../errors.ts';
@@ -255,9 +263,9 @@ export class Routes {
     return this.#create(Buffer.from(topic), false);
   }
 
-  /** The route that replaces this one, if the message's own timestamp requires that; see `Erasures.withholds`. */
-  withheld({ mqttTopic }: Route, timestampMs: number | undefined): Route | undefined {
-    if (timestampMs === undefined || !this.#hub.erasures.withholds(mqttTopic, timestampMs)) return undefined;
+  /** The route that replaces this one, if the message's own times require that; see `Erasures.withholds`. */
+  withheld({ mqttTopic }: Route, timestampMs: number | undefined, payload: PayloadBytes): Route | undefined {
+    if (!this.#hub.erasures.withholds(mqttTopic, timestampMs, payload)) return undefined;
     const topic = WITHHELD_PREFIX + mqttTopic;
     return new Route(this.#hub, Buffer.from(topic), topic, false, new MappedTopic(topic, OVERFLOW_TOPIC), 0);
   }
