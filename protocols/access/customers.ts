@@ -1,12 +1,13 @@
-// A customer owns devices. A user belongs to the customer whose name precedes the first slash of the user name.
+// A customer owns devices. Once the hub uses customers, a user belongs to the one whose name precedes the first slash of
+// the user name.
 
-import { allowsFeature } from '../cluster/feature-level.ts';
-import type { Hub, Principal } from '../port/index.ts';
+import type { Hub, Logger, Principal } from '../port/index.ts';
 
 /** A whole level of an `mqtt` allow rule, which matches any device of the caller's customer. */
 export const DEVICE_LEVEL = '{device}';
 
 const CUSTOMER_BYTES_MAX = 64;
+const WARNED_USERS_MAX = 100;
 
 /** Returns the rule that the name breaks, as a phrase. */
 export function customerNameProblem(name: string): string | undefined {
@@ -32,7 +33,18 @@ export function belongsTo({ name, loginRules }: Principal, customer: string | un
 export function qualifyingCustomer(hub: Hub, principal: Principal): string | undefined {
   const customer = customerOfUser(principal);
   if (customer === undefined || hub.users.devices.added.has(principal.name)) return undefined;
-  return allowsFeature(hub.cluster, 'customer-names') ? customer : undefined;
+  return hub.access.customers.isUsed ? customer : undefined;
+}
+
+/** Names those of the users that get a customer when the hub starts to use customers. */
+export function warnOfCustomers(log: Logger, users: readonly string[], cause?: string): void {
+  const affected = [...new Set(users.filter((name) => name.indexOf('/') > 0))].sort();
+  if (affected.length > 0)
+    log.warn('customers-in-use', {
+      cause,
+      count: affected.length,
+      users: affected.slice(0, WARNED_USERS_MAX),
+    });
 }
 
 /**

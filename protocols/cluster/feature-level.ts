@@ -13,13 +13,13 @@ export const FEATURE_LEVEL_MIN = 11;
 export const FEATURE_LEVELS = {
   /** An older node refuses a backup's status with `oldestPointTimeMs`. */
   'oldest-point': 12,
-  /** An older node would give a customer's client a second session under its unqualified ID, and another shared group. */
-  'customer-names': 11,
   /** An older node refuses a device list with the warning `silent` or a last message, and cannot order by that. */
   'device-activity': 12,
   /** An older node refuses a sink's view with `files`. */
   'sink-file-times': 12,
-} as const satisfies Record<string, number>;
+  /** An older node gives every user with a slash a customer, so a client would get another session and group on each node. */
+  'optional-customers': 12,
+} as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;
 

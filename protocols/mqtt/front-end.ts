@@ -4,6 +4,7 @@ import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { FairShare } from '../../storage/base/fair-share.ts';
 import { ReleasingMap } from '../../storage/base/releasing-map.ts';
+import { qualifyingCustomer, warnOfCustomers } from '../access/customers.ts';
 import { mappingOf } from '../mapping/hub-mapping.ts';
 import { RedirectBackfill } from '../mapping/redirect-backfill.ts';
 import { AddressCounts } from '../net/address-counts.ts';
@@ -257,6 +258,15 @@ class ListeningFrontEnd implements MqttFrontEnd {
       }),
       users.onDeletion(onUserDeleted),
       rules.denialLog?.follow((clientId, denials) => directory.denied(clientId, denials)) ?? (() => {}),
+      // The security service cannot name the users of certificates and tokens.
+      access.customers.onStart(() => {
+        const names = Array.from(this.#connections, ({ authentication: { principal } }) =>
+          principal && qualifyingCustomer(this.#hub, principal) && !users.get(principal.name)
+            ? principal.name
+            : '',
+        );
+        warnOfCustomers(this.#hub.log, names);
+      }),
     ];
   }
 

@@ -58,6 +58,15 @@ export interface ReadableParts {
   readonly isByDevice?: true;
 }
 
+/** A slash in a user name means nothing until the hub uses customers, which it then does for good. */
+export interface CustomerUse {
+  readonly isUsed: boolean;
+  /** Starts the use of customers, unless it has started. */
+  start(cause: 'assignment' | 'device-rule' | 'customer-claim' | 'stored-session'): void;
+  /** Calls the listener when the use starts, on any node. Returns a function that unsubscribes. */
+  onStart(listener: () => void): () => void;
+}
+
 export interface Access {
   /** False if no listener has `auth`. Everything is then allowed, and hot paths may skip their checks. */
   readonly enforced: boolean;
@@ -97,6 +106,7 @@ export interface Access {
    * A filter that is denied altogether stays whole, because a rule is then probably missing.
    */
   readableParts(principal: Principal, filter: string, kafkaTopic: string): ReadableParts | undefined;
+  readonly customers: CustomerUse;
   /** Whether any rule has `{device}`. */
   readonly hasDeviceRules: boolean;
   /** The principal's customer, if only rules with `{device}` let it read matches of the filter. */

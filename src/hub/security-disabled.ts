@@ -31,6 +31,7 @@ export const SECURITY_DISABLED: Security = {
     allowsPublishFlags: () => true,
     allowsSubscription: () => true,
     readableParts: () => undefined,
+    customers: { isUsed: false, start: ignore, onStart: () => ignore },
     hasDeviceRules: false,
     confiningCustomer: () => undefined,
     customersIn: () => [],

@@ -1,5 +1,6 @@
 // Opens the stores and the hub of a cluster member. Loaded only with `[cluster]`.
 import { readFile } from 'node:fs/promises';
+import { FEATURE_LEVELS } from '../../protocols/cluster/feature-level.ts';
 import type { Clock, Logger } from '../../protocols/port/index.ts';
 import { nodeFileSystem, openLogStore, UNKNOWN_BACKLOGS } from '../../storage/index.ts';
 import { readNodeIdentity } from '../../storage/replica/index.ts';
@@ -9,7 +10,7 @@ import type { ClusterStore } from '../cluster/etcd/cluster-store.ts';
 import { type Etcd, EtcdError } from '../cluster/etcd/etcd.ts';
 import { openClusterStore } from '../cluster/etcd/etcd-store.ts';
 import { checkJoinRule } from '../cluster/membership/join-rule.ts';
-import { ClusterError, nodeKey } from '../cluster/metadata/cluster-records.ts';
+import { ClusterError, cachedFeatureLevel, nodeKey } from '../cluster/metadata/cluster-records.ts';
 import { checkTransactionLimit } from '../cluster/metadata/etcd-limits.ts';
 import { type MemberConfig, readClusterId } from '../cluster/metadata/initialize.ts';
 import { cachedMappingHistory } from '../cluster/metadata/settings.ts';
@@ -88,6 +89,7 @@ export async function openClusterMember(
           metaStore: metadata,
           mappings,
           isMember: (id) => metadata.cached(nodeKey(id)) !== undefined,
+          allowsFeature: (feature) => cachedFeatureLevel(metadata) >= FEATURE_LEVELS[feature],
           ...environment,
         },
         effective,

@@ -440,6 +440,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'audit-denied': 'An access rule or role denied a request.',
     'audit-login': 'A client logged in. Identical logins are logged once a minute.',
     'audit-login-failed': 'A login was rejected.',
+    'customers-in-use':
+      'The hub has started to use customers, so the slash in the names of these users now gives them their own client IDs and shared subscriptions.',
     'jwks-refresh-failed': 'The JSON Web Key Set could not be read. The previous keys stay in use.',
     'login-rule-ignored':
       'An allow rule from the service of `[security.http]` cannot be represented, and grants nothing. The login was accepted.',

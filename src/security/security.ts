@@ -2,9 +2,11 @@
 // `auth`.
 import type { Security } from '../../protocols/port/index.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
+import { hasDeviceLevel } from '../config/definitions/access-rule.ts';
 import { isSecured, modeChangeProblem } from '../config/security-mode.ts';
 import { SECURITY_DISABLED } from '../hub/security-disabled.ts';
 import { Audit } from './audit.ts';
+import { StoredCustomerUse } from './customer-use.ts';
 import { QuotaService } from './quotas/quota-service.ts';
 import {
   RULES_PREFIX,
@@ -33,7 +35,7 @@ export async function openSecurity(
     const port = isSecured(config)
       ? await openEnforced(context, config, services)
       : await openDisabled(context);
-    const quotas = await QuotaService.open(context, config, isSecured(config), port.users.devices);
+    const quotas = await QuotaService.open(context, config, isSecured(config), port);
     services.push(quotas);
     return {
       port: { ...port, quotas },
@@ -67,9 +69,23 @@ async function openEnforced(
   services.push(userService);
   const { authenticator, users } = userService;
   const { openRules } = await import('./rules/rule-service.ts');
-  const ruleService = await openRules(context, config, userService.roles, userService.owners);
+  const { owners } = userService;
+  const customers = await StoredCustomerUse.open(context);
+  services.push(customers);
+  const ruleService = await openRules(context, config, userService.roles, owners, customers);
   services.push(ruleService);
   const { access, rules } = ruleService;
+  customers.listUsers = () =>
+    [...users.list().map(({ name }) => name), ...rules.list().map(({ user }) => user)].filter(
+      (name) => !users.devices.added.has(name),
+    );
+  customers.prepare(config)();
+  if (rules.list().some(hasDeviceLevel)) customers.start('device-rule');
+  const checkAssignments = (): void => {
+    if (owners.hasAssignments) customers.start('assignment');
+  };
+  checkAssignments();
+  owners.onChange(checkAssignments);
   return { authenticator, users, access, rules };
 }
 

@@ -1,5 +1,6 @@
 // The interface between security.ts and the services that it runs: users, rules and quotas.
 
+import type { Feature } from '../../protocols/cluster/feature-level.ts';
 import type { Mappings } from '../../protocols/mapping/mappings.ts';
 import type { Clock, DeviceMarks, Logger, MetricSink, Role } from '../../protocols/port/index.ts';
 import type { FormatFeature, MetaStore } from '../../storage/index.ts';
@@ -19,6 +20,8 @@ export interface SecurityContext {
   readonly mappings: Mappings;
   /** In a cluster, whether a node is a member, even if it is stopped. */
   readonly isMember?: (nodeId: number) => boolean;
+  /** In a cluster, whether a feature's level has been reached. */
+  readonly allowsFeature?: (feature: Feature) => boolean;
   /** On a single node, makes older releases refuse the data directory. A cluster has its feature level instead. */
   readonly requireFormat?: (feature: FormatFeature) => Promise<void>;
 }
@@ -38,6 +41,8 @@ export interface Arrival {
 
 /** Looks up a device's customer for the `{device}` placeholder of access rules. */
 export interface DeviceOwners {
+  /** Whether any device has ever had a customer. */
+  readonly hasAssignments: boolean;
   /** Whether an erasure is pending. */
   readonly isErasing: boolean;
   /** A pending erasure hides the device, unless `arrival` is that of a record which it does not cover. */

@@ -55,6 +55,7 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
 
   test("a customer's session is no obstacle, and the device's name is then reserved", async () => {
     await fleet.broker.hub.users.put(TEST_ACTOR, 'acme/ann', { password: 'secret' }, 'create');
+    await fleet.polylog('access allow acme/ann read --mqtt readings/{device}/#');
     await fleet.settle();
     await fleet.leave(await fleet.logIn('acme/ann', { clientId: 'b-4' }), '~acme~b-4');
     await fleet.add('b-4');

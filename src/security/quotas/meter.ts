@@ -23,6 +23,7 @@ export interface MeterSource {
   readonly version: number;
   readonly usage: Readonly<Record<QuotaKey, KeyUsage>>;
   readonly noteThrottled: ThrottledWriters['add'];
+  readonly usesCustomers: boolean;
   isDevice(user: string): boolean;
   find(user: string | undefined, clientId: string | undefined): Quota | undefined;
 }
@@ -117,7 +118,7 @@ export class Meter implements QuotaMeter {
     const source = this.#source;
     const isDevice = source.isDevice(this.#user);
     // A quota names the ID that a customer's client chose, but each customer has its own budget for it.
-    const customer = this.#customer;
+    const customer = source.usesCustomers ? this.#customer : undefined;
     const chosenId = customer === undefined ? this.#clientId : unqualify(this.#clientId);
     const quota = this.#findQuota(key, chosenId, isDevice || customer !== undefined);
     if (quota === undefined) return null;

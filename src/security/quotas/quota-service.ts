@@ -6,6 +6,7 @@ import { customerOfUser } from '../../../protocols/access/customers.ts';
 import type {
   CapKey,
   Clock,
+  CustomerUse,
   DeviceMarks,
   HeavyWriter,
   MetricSink,
@@ -17,6 +18,7 @@ import type {
   QuotaMeter,
   Quotas,
   QuotaView,
+  Security,
   SecurityError,
   ThrottledWriter,
 } from '../../../protocols/port/index.ts';
@@ -68,6 +70,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   readonly #throttled = new ThrottledWriters();
   readonly #writes: WriteSamples;
   readonly #devices: DeviceMarks;
+  readonly #customers: CustomerUse;
   readonly #audit: Audit;
   readonly #stored: StoredMap<Quota>;
   readonly #isSecured: boolean;
@@ -82,7 +85,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     { clock, audit }: SecurityContext,
     stored: StoredMap<Quota>,
     isSecured: boolean,
-    devices: DeviceMarks,
+    { users: { devices }, access: { customers } }: Pick<Security, 'users' | 'access'>,
   ) {
     this.clock = clock;
     this.#audit = audit;
@@ -90,7 +93,9 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     this.#isSecured = isSecured;
     this.#writes = new WriteSamples(clock);
     this.#devices = devices;
+    this.#customers = customers;
     devices.onChange(() => this.#changed());
+    customers.onStart(() => this.#changed());
     stored.onChange(() => {
       this.#index = undefined;
       this.#changed();
@@ -102,7 +107,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     context: SecurityContext,
     config: QuotaConfig,
     isSecured: boolean,
-    devices: DeviceMarks,
+    security: Pick<Security, 'users' | 'access'>,
   ): Promise<QuotaService> {
     const stored = await StoredMap.open<Quota>({
       metaStore: context.metaStore,
@@ -110,7 +115,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
       entriesMax: QUOTAS_MAX,
       parse: (value) => storedQuota.parse(value),
     });
-    const service = new QuotaService(context, stored, isSecured, devices);
+    const service = new QuotaService(context, stored, isSecured, security);
     service.prepare(config)();
     return service;
   }
@@ -146,6 +151,10 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
 
   noteThrottled(budget: Budget, user: string, clientId: string, key: QuotaKey, nowMs: number): void {
     this.#throttled.add(budget, user, clientId, key, nowMs);
+  }
+
+  get usesCustomers(): boolean {
+    return this.#customers.isUsed;
   }
 
   isDevice(user: string): boolean {

@@ -26,6 +26,7 @@ interface RuleAccessOptions {
   loadPolicy(): Policy;
   /** Whether an erasure is pending. */
   isErasing?(): boolean;
+  readonly customers: Access['customers'];
   readonly denied: Access['denied'];
 }
 
@@ -40,6 +41,7 @@ interface TopicDecisions {
 
 export class RuleAccess implements Access {
   readonly enforced = true;
+  readonly customers: Access['customers'];
   readonly denied: Access['denied'];
   readonly #options: RuleAccessOptions;
   /** Each waiting fetch listens. A long-lived `Set` would keep replacing its table in V8's old generation. */
@@ -56,6 +58,7 @@ export class RuleAccess implements Access {
 
   constructor(options: RuleAccessOptions) {
     this.#options = options;
+    this.customers = options.customers;
     this.denied = options.denied;
   }
 

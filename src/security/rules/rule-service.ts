@@ -1,5 +1,6 @@
-import type { Access, RuleAdmin } from '../../../protocols/port/index.ts';
+import type { Access, CustomerUse, RuleAdmin } from '../../../protocols/port/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
+import { hasDeviceLevel } from '../../config/definitions/access-rule.ts';
 import type { DeviceOwners, Roles, SecurityContext, SecurityService } from '../service.ts';
 import { ClientIdChanges } from './client-id-changes.ts';
 import { DeviceSelector } from './device-selector.ts';
@@ -20,6 +21,7 @@ export async function openRules(
   config: BrokerConfig,
   roles: Roles,
   owners: DeviceOwners,
+  customers: CustomerUse,
 ): Promise<RuleService> {
   let { mqtt } = config;
   const { mappings } = context;
@@ -44,6 +46,7 @@ export async function openRules(
         (name) => devices.selects(name),
         (device, arrival) => owners.ownerOf(device, arrival),
       ),
+    customers,
     isErasing: () => owners.isErasing,
     denied(principal, operation, kind, name, details) {
       denials[kind]++;
@@ -52,7 +55,10 @@ export async function openRules(
     },
   });
   const clientIdChanges = new ClientIdChanges(store.list());
-  const onRulesChanged = (ids: readonly string[]) => access.invalidate(clientIdChanges.update(ids, store));
+  const onRulesChanged = (ids: readonly string[]): void => {
+    access.invalidate(clientIdChanges.update(ids, store));
+    if (ids.flatMap((id) => store.get(id) ?? []).some(hasDeviceLevel)) customers.start('device-rule');
+  };
   store.onStoredChange(onRulesChanged);
   mappings.onReplaced(() => access.invalidate({ users: [], idPrefixes: [] }));
   owners.onChange(() => access.forgetDecisions());

@@ -29,6 +29,9 @@ export const tokenOf = (claims: object, expiry = '1h'): Promise<string> =>
     .setProtectedHeader({ alg: 'ES256' })
     .sign(keys.privateKey);
 
+export const jwksText = async (): Promise<string> =>
+  JSON.stringify({ keys: [await exportJWK(keys.publicKey)] });
+
 const fleetToml = (jwksFile: string, mqtt = '') => `${listener('mqtt')}
 [mqtt]
 receipts_topic = "receipts"
@@ -78,7 +81,7 @@ export async function openFleet(mode: (typeof MODES)[number], options: FleetOpti
   const temporary = temporaryDirectory();
   const { toml = '', directory = temporary.path } = options;
   const jwksFile = join(directory, 'jwks.json');
-  writeFileSync(jwksFile, JSON.stringify({ keys: [await exportJWK(keys.publicKey)] }));
+  writeFileSync(jwksFile, await jwksText());
   const {
     nodes,
     cluster,

@@ -1,19 +1,22 @@
+// Once a hub uses customers, each has its own client IDs and shared subscriptions, also those that it stored earlier.
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { SharedGroups } from '../../../protocols/mqtt/delivery/share/share-groups.ts';
-import { LocalSessions } from '../../../protocols/mqtt/server/standalone/local-sessions.ts';
 import type { Broker } from '../../../src/lifecycle/running-broker.ts';
+import { StoredCustomerUse } from '../../../src/security/customer-use.ts';
+import { openMetaStore } from '../../../storage/index.ts';
 import { Fleet, POLL } from '../../end-to-end/added-fleet.ts';
 import { startCluster } from '../../helpers/cluster.ts';
 import { type Connected, publish, subscribe } from '../../helpers/mqtt-operations.ts';
 import { startSecureHub } from '../../helpers/secure-hub.ts';
 import { newDirectory } from '../backup/points/fixture.ts';
-import { rule } from './fixture.ts';
+import { jwksText, rule } from './fixture.ts';
 
 const listener = (name: string, protocol: string) =>
   `[[listener]]\nname = "${name}"\nprotocol = "${protocol}"\nbind = "127.0.0.1:0"\nauth = ["plain"]\n`;
 const user = (name: string) => `[[user]]\nname = "${name}"\npassword = "secret"\n`;
 
-const TOML = `${listener('mqtt', 'mqtt')}${listener('api', 'http')}
+const PLAIN_TOML = `${listener('mqtt', 'mqtt')}${listener('api', 'http')}
 [mqtt]
 receipts_topic = "receipts"
 client_events_topic = "presence"
@@ -22,7 +25,7 @@ name = "news"
 partitions = 2
 ${['backend', 'acme/ann', 'acme/bob', 'borg/ann', 'service', 'admin'].map(user).join('')}role = "admin"
 ${rule('*', 'read', 'news/#')}${rule('*', 'write', 'news/#')}${rule('*', 'read', 'response/{client_id}/#')}
-${rule('backend', 'write', 'response/#')}${rule('backend', 'read', 'receipts/#')}${rule('backend', 'read', 'presence/#')}
+${rule('*', 'write', 'news-of/{client_id}')}${rule('backend', 'write', 'response/#')}${rule('backend', 'read', 'receipts/#')}${rule('backend', 'read', 'presence/#')}
 [[access]]
 user = "service"
 allow = ["write"]
@@ -32,6 +35,9 @@ user = "backend"
 allow = ["read"]
 group = "$share/reserved"
 `;
+
+const DEVICE_RULE = rule('*', 'read', 'readings/{device}/#');
+const TOML = PLAIN_TOML + DEVICE_RULE;
 
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } };
 const NOT_AUTHORIZED = 0x87;
@@ -213,42 +219,158 @@ async function expectOldSessions(site: Site): Promise<void> {
 
 test('a single node keeps the sessions and backlogs that it stored under unqualified names', async () => {
   const directory = newDirectory();
-  let hub = await startSecureHub(TOML, { directory });
+  let hub = await startSecureHub(PLAIN_TOML, { directory });
   onTestFinished(() => hub.stop());
   const site = new Site(() => [hub.broker]);
-  const asInOldRelease = [
-    vi.spyOn(LocalSessions.prototype, 'useOf').mockResolvedValue({ owner: undefined }),
-    vi.spyOn(SharedGroups.prototype, 'keyOf').mockImplementation((filter) => filter),
-  ];
-  await storeOldSessions(site)
-    .then(hub.stop)
-    .finally(() => asInOldRelease.map((spy) => spy.mockRestore()));
+  await storeOldSessions(site);
+  await hub.stop();
   // The second start reads the groups that the first one has separated.
   await (await startSecureHub(TOML, { directory })).stop();
   hub = await startSecureHub(TOML, { directory });
   await expectOldSessions(site);
 });
 
-test('a cluster qualifies nothing until it is upgraded, and then keeps those sessions', async () => {
-  const cluster = await startCluster({ toml: `anonymous = true\n${TOML}` });
+let probeCount = 0;
+
+/** Whether `acme/ann` connects under a qualified ID, on each node. */
+async function qualifies(site: Site, nodeCount = 1): Promise<boolean[]> {
+  const asking = { clean: true, properties: { requestResponseInformation: true } };
+  const results: boolean[] = [];
+  while (results.length < nodeCount) {
+    const { connack } = await site.connect('acme/ann', `probe-${probeCount++}`, asking);
+    results.push(connack.properties!.responseInformation!.includes('~acme~'));
+  }
+  return results;
+}
+
+async function startSite(nodeCount: number) {
+  if (nodeCount === 1) {
+    const hub = await startSecureHub(PLAIN_TOML);
+    onTestFinished(() => hub.stop());
+    return { site: new Site(() => [hub.broker]), logged: () => hub.logged, cluster: undefined };
+  }
+  const cluster = await startCluster({ toml: `anonymous = true\n${PLAIN_TOML}` });
   onTestFinished(() => cluster.stop());
-  await cluster.lowerFeatureLevel();
   const site = new Site(() => cluster.nodes.map(({ broker }) => broker));
-  await storeOldSessions(site);
-  expect((await site.connect('borg/ann', 'node-red')).connack.reasonCode).toBe(NOT_AUTHORIZED);
-  const filter = '$share/g/news/live';
-  const live = [
-    await site.member('backend', 'live-1', filter),
-    await site.member('acme/ann', 'live-2', filter),
+  return { site, logged: () => cluster.nodes.flatMap(({ logged }) => logged), cluster };
+}
+
+describe.each([1, 3])('without customers, on %i node(s)', { timeout: 60_000 }, (nodeCount) => {
+  test('a slash means nothing, until the first {device} rule separates the open groups', async () => {
+    const { site, logged, cluster } = await startSite(nodeCount);
+    await site.polylog('quotas set @devices --producer-byte-rate 100000');
+    await cluster?.settled();
+    const meter = site.broker.hub.quotas.meter({ name: 'acme/ann', listener: '', remoteAddress: '' }, 'gw-1');
+    expect(meter.rate('producer_byte_rate')).toBe(Infinity);
+    const gateway = await site.logIn('acme/ann', { clientId: 'gw-1', clean: true }, 4);
+    await publish(gateway, 'news-of/gw-1', { payload: '1' });
+    expect(await site.polylog('consume news-of --format %v')).toBe('1\n');
+
+    await storeOldSessions(site);
+    expect((await site.connect('borg/ann', 'node-red')).connack.reasonCode).toBe(NOT_AUTHORIZED);
+    const filter = '$share/g/news/live';
+    const clean = await site.connect('borg/ann', 'live-3', { clean: true });
+    await subscribe(clean, filter);
+    const live = [
+      await site.member('backend', 'live-1', filter),
+      await site.member('acme/ann', 'live-2', filter),
+      clean,
+    ];
+    await site.send('news/live', numbers(9));
+    await pollPayloads(...live).toEqual(numbers(9));
+    expect(logged().join()).not.toContain('customers-in-use');
+
+    await site.polylog('access allow * read --mqtt readings/{device}/#');
+    await cluster?.settled();
+    await site.send('news/live', numbers(10, 10));
+    // The members acknowledge nothing, so their groups may also repeat the earlier messages.
+    for (const member of live)
+      await expect
+        .poll(
+          () =>
+            payloadsOf(member)
+              .filter((value) => +value >= 10)
+              .sort(),
+          POLL,
+        )
+        .toEqual(numbers(10, 10));
+    expect(logged().join()).toMatch(
+      /warn customers-in-use .*"users":\["acme\/ann","acme\/bob","borg\/ann"\]/,
+    );
+    expect(meter.rate('producer_byte_rate')).toBe(100_000);
+    await expectOldSessions(site);
+  });
+
+  test('an assignment starts the use of customers', async () => {
+    const { site, cluster } = await startSite(nodeCount);
+    await site.add('truck');
+    expect(await qualifies(site, nodeCount)).not.toContain(true);
+    await site.polylog('devices assign truck --customer borg');
+    await cluster?.settled();
+    expect(await qualifies(site, nodeCount)).not.toContain(false);
+  });
+});
+
+const CLAIM =
+  '[security.jwt]\nissuer = "idp"\naudience = "hub"\njwks_file = "jwks.json"\ncustomer_claim = "org"\n';
+
+test.for([DEVICE_RULE, CLAIM])('the use of customers outlasts a reload with %j', async (cause) => {
+  const directory = newDirectory();
+  writeFileSync(join(directory, 'jwks.json'), await jwksText());
+  let hub = await startSecureHub(PLAIN_TOML, { directory });
+  onTestFinished(() => hub.stop());
+  const site = new Site(() => [hub.broker]);
+  for (const toml of [PLAIN_TOML + cause, PLAIN_TOML]) {
+    await hub.reload(toml);
+    expect(await qualifies(site)).toEqual([true]);
+  }
+  await hub.stop();
+  hub = await startSecureHub(PLAIN_TOML, { directory });
+  expect(await qualifies(site)).toEqual([true]);
+});
+
+test('the stored mark of customers is read', async () => {
+  const directory = newDirectory();
+  await (await startSecureHub(PLAIN_TOML, { directory })).stop();
+  const metaStore = await openMetaStore(join(directory, 'data/meta'));
+  const put = JSON.parse(
+    readFileSync(join(import.meta.dirname, '../../fixtures/customer-use-1.json'), 'utf8'),
+  );
+  await metaStore.transact({ put }).finally(() => metaStore.close());
+  const hub = await startSecureHub(PLAIN_TOML, { directory });
+  onTestFinished(() => hub.stop());
+  expect(await qualifies(new Site(() => [hub.broker]))).toEqual([true]);
+});
+
+test.for(['session', 'group'])('a qualified %s of release 0.12.0 keeps the customers apart', async (kind) => {
+  const directory = newDirectory();
+  let hub = await startSecureHub(PLAIN_TOML, { directory });
+  onTestFinished(() => hub.stop());
+  const site = new Site(() => [hub.broker]);
+  if (kind === 'group') await site.leave(await site.member('acme/ann', 'app', 'news/plain'), 'app');
+  const asInOldRelease = [
+    vi.spyOn(StoredCustomerUse.prototype, 'isUsed', 'get').mockReturnValue(true),
+    vi.spyOn(StoredCustomerUse.prototype, 'start').mockReturnValue(),
   ];
-  const adoptions = vi.spyOn(SharedGroups.prototype, 'adopt');
-  onTestFinished(() => adoptions.mockRestore());
-  await site.polylog('cluster upgrade');
-  await cluster.settled();
-  await expect
-    .poll(() => adoptions.mock.calls.map(([key]) => key), POLL)
-    .toEqual(expect.arrayContaining(['$share/~acme~g/news/live', '$share/~borg~g/news/old']));
-  await expectOldSessions(site);
-  await site.send('news/live', numbers(10));
-  for (const member of live) await pollPayloads(member).toEqual(numbers(10));
-}, 60_000);
+  await site
+    .member('acme/ann', 'app', kind === 'group' ? OLD_FILTER : 'news/plain')
+    .then(hub.stop)
+    .finally(() => asInOldRelease.map((spy) => spy.mockRestore()));
+  hub = await startSecureHub(PLAIN_TOML, { directory });
+  expect(await qualifies(site)).toEqual([true]);
+  expect((await site.connect('acme/ann', 'app')).connack.sessionPresent).toBe(true);
+});
+
+test.for([false, true])(
+  'a cluster qualifies as 0.12.0 does until it is upgraded, and then if it has stored such a session (%s)',
+  { timeout: 60_000 },
+  async (hasSession) => {
+    const { site, cluster } = await startSite(3);
+    await cluster!.lowerFeatureLevel();
+    expect(await qualifies(site, 3)).toEqual([true, true, true]);
+    if (hasSession) await site.connect('borg/ann', 'node-red');
+    await site.polylog('cluster upgrade');
+    await cluster!.settled();
+    expect(await qualifies(site, 3)).toEqual([hasSession, hasSession, hasSession]);
+  },
+);

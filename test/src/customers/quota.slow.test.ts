@@ -21,6 +21,8 @@ describe.each([1, 3])('on %i node(s)', { timeout: 60_000 }, (nodeCount) => {
         prefixed: false,
       },
     ]);
+    await fleet.add('truck');
+    await fleet.polylog('devices assign truck --customer acme');
     const rates = new Map([['producer_byte_rate', 1e9] as const]);
     await quotas.alter(TEST_ACTOR, { user: 'acme/bulk' }, rates);
     await fleet.settle();

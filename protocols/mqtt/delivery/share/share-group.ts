@@ -73,6 +73,10 @@ export class SharedGroup extends Session implements LeaseOwner {
     this.#redeliveries = [...options.unacknowledged];
   }
 
+  get members(): readonly GroupMember[] {
+    return this.#members;
+  }
+
   get memberCount(): number {
     return this.#members.length;
   }

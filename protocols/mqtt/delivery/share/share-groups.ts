@@ -120,8 +120,8 @@ export class SharedGroups {
   }
 
   /**
-   * Moves a customer's member out of a group that it joined under release 0.11.0, where all users shared it. The
-   * customer's own group starts with that group's backlog. Does nothing for any other member.
+   * Moves a customer's member out of a group that it joined before the hub used customers. The customer's own group
+   * starts with that group's backlog. Does nothing for any other member.
    */
   separate(filter: string, clientId: string, principal: Principal): void {
     const key = this.keyOf(filter, principal);
@@ -133,6 +133,14 @@ export class SharedGroups {
     // Both groups are in one state partition, so a crash cannot keep only the second write.
     void this.#write(key);
     this.remove(filter, clientId);
+  }
+
+  /** Like {@link separate}, for a connected member, which may have no session. It must then join the returned group. */
+  separateConnected(filter: string, clientId: string, principal: Principal): string {
+    const key = this.keyOf(filter, principal);
+    if (!this.#states.has(key)) this.#copy(filter, key);
+    this.separate(filter, clientId, principal);
+    return key;
   }
 
   /** Whether creating this group would exceed the user's share of the group limit. */
@@ -160,6 +168,10 @@ export class SharedGroups {
     const keys: string[] = [];
     for (const [key, { memberIds }] of this.#states) if (memberIds.has(clientId)) keys.push(key);
     return keys;
+  }
+
+  connectedMembers(): (readonly [key: string, member: GroupMember])[] {
+    return [...this.#groups].flatMap(([key, { members }]) => members.map((member) => [key, member] as const));
   }
 
   persistentMemberIds(): Set<string> {

@@ -8,7 +8,7 @@ import { notAuthorized } from '../../errors.ts';
 import { inheritsSession } from '../../sessions/persistence/session-owner.ts';
 
 /**
- * Returns the ID for a customer's connection. A session that release 0.11.0 stored keeps its unqualified ID until it ends.
+ * Returns the ID for a customer's connection. A session from before the use of customers keeps its unqualified ID until it ends.
  * @throws MqttError if the ID is a device's name, or if its coordinator is unavailable
  */
 export async function findCustomerClientId(

@@ -18,6 +18,7 @@ export class LocalShares implements Shares {
   readonly names: ShareNames;
   readonly #groups: SharedGroups;
   readonly #hasEnded: (clientId: string) => boolean;
+  readonly #stopListening: () => void;
 
   constructor(options: SharedGroupsOptions, hasEnded: (clientId: string) => boolean) {
     this.#groups = new SharedGroups(options);
@@ -26,6 +27,7 @@ export class LocalShares implements Shares {
     // A crash can come between the end of a session and the update of its groups.
     this.#groups.removeEnded(hasEnded);
     this.#groups.separateAll();
+    this.#stopListening = options.hub.access.customers.onStart(() => this.#separateAll());
   }
 
   isFull(filter: string, { principal, owner }: Session): boolean {
@@ -48,6 +50,7 @@ export class LocalShares implements Shares {
     const { groups } = SharedMembership.of<LocalMember>(session);
     const member = groups.get(subscription.filter) ?? new LocalMember(this.#groups, subscription);
     groups.set(subscription.filter, member);
+    member.subscription = subscription;
     member.delivery = toDelivery(subscription);
     member.group.join(member);
   }
@@ -71,7 +74,23 @@ export class LocalShares implements Shares {
   }
 
   close(): Promise<void> {
+    this.#stopListening();
     return this.#groups.close();
+  }
+
+  /** Moves the customers' members to their own groups. */
+  #separateAll(): void {
+    const groups = this.#groups;
+    for (const [key, member] of groups.connectedMembers()) {
+      const { clientId, principal, subscription } = member as LocalMember;
+      const { subscriber, filter } = subscription;
+      if (key === groups.keyOf(filter, principal)) continue;
+      groups.adopt(groups.separateConnected(filter, clientId, principal), subscriber.owner);
+      groups.disconnect(key, member);
+      SharedMembership.of(subscriber).remove(filter);
+      this.join(subscriber, subscription);
+    }
+    groups.separateAll();
   }
 }
 
@@ -79,6 +98,7 @@ class LocalMember implements GroupMember, Participation {
   readonly clientId: string;
   readonly principal: Principal;
   readonly group: SharedGroup;
+  subscription: SessionSubscription;
   delivery: Delivery<Session>;
   readonly #groups: SharedGroups;
   readonly #filter: string;
@@ -89,6 +109,7 @@ class LocalMember implements GroupMember, Participation {
     this.clientId = subscriber.clientId;
     this.principal = subscriber.principal;
     this.group = groups.activate(groups.keyOf(filter, this.principal));
+    this.subscription = subscription;
     this.delivery = toDelivery(subscription);
     this.#groups = groups;
     this.#filter = filter;

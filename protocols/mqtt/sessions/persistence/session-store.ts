@@ -1,7 +1,15 @@
 // Reads and writes persistent sessions in the state table, and keeps the session index up to date.
 
+import { isQualified } from '../../../access/customers.ts';
 import { isDeleted } from '../../../access/principals.ts';
-import type { AppendRejected, Hub, Logger, StateRecord, StateTable } from '../../../port/index.ts';
+import type {
+  AppendRejected,
+  CustomerUse,
+  Hub,
+  Logger,
+  StateRecord,
+  StateTable,
+} from '../../../port/index.ts';
 import {
   type AppliedChange,
   type AppliedRecord,
@@ -17,7 +25,7 @@ import {
   snapshotIdOf,
 } from '../state-records/delivery-record.ts';
 import type { DeviceStateRecords } from '../state-records/device-state.ts';
-import { filterOfGroup } from '../state-records/group-key.ts';
+import { filterOfGroup, hasQualifiedName } from '../state-records/group-key.ts';
 import { decodeHeld, encodeHeld, encodeOwed, isEmptyHeldRecord } from '../state-records/held-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { decodePositions, encodePositions, mergePositions } from '../state-records/log-positions.ts';
@@ -107,6 +115,8 @@ export interface SessionContents {
   readonly replayEnds?: StoredDelivery['replayEnds'];
   readonly passedStamp?: number | undefined;
   readonly interruptedStamp?: StoredSession['interruptedStamp'];
+  /** Whether no end of its last connection is stored. */
+  readonly isConnected?: boolean;
   readonly held?: StoredDelivery['held'];
   readonly notes?: StoredDelivery['notes'];
   /** See {@link hasUsedName}. */
@@ -169,6 +179,7 @@ export class SessionStore {
   #table: SessionTable | undefined;
   /** Undefined in a cluster, whose coordinators notice an interrupted connection themselves. */
   #openedStamp: number | undefined;
+  readonly #customers: CustomerUse;
   #hasBacklogIndex = false;
   /** See stamp-record.ts. */
   stampCeiling = 0;
@@ -225,7 +236,8 @@ export class SessionStore {
     write: (filter, changes) => this.#writeGroup(filter, changes),
   };
 
-  private constructor({ log, clock, users, arrivals }: Hub, cacheBytes: number) {
+  private constructor({ access, log, clock, users, arrivals }: Hub, cacheBytes: number) {
+    this.#customers = access.customers;
     this.#arrivals = arrivals;
     this.#cache = new RecordCache(cacheBytes);
     this.#bases = new CursorBases(cacheBytes);
@@ -407,6 +419,7 @@ export class SessionStore {
       ...(notes && { notes }),
       hasUsedName: hasUsedName(stored.session),
       interruptedStamp: stored.session.interruptedStamp,
+      ...(stored.session.disconnectedAtMs < 0 && { isConnected: true }),
       replayEnds,
       passedStamp: stored.delivery.checkpoint?.passedStamp,
       will,
@@ -536,6 +549,7 @@ export class SessionStore {
     const id = idOfKey(key);
     switch (key[0]) {
       case RECORD_KIND.SESSION:
+        if (value !== null && isQualified(id)) this.#customers.start('stored-session');
         this.index.applySession(id, value, offset);
         return;
       case RECORD_KIND.SUBSCRIPTIONS:
@@ -584,6 +598,7 @@ export class SessionStore {
         this.#applyAdded(id, value === null ? undefined : decodeApplied(value));
         return;
       case RECORD_KIND.SHARED:
+        if (value !== null && hasQualifiedName(id)) this.#customers.start('stored-session');
         this.#applyGroup(id, { group: value ? Buffer.from(value) : undefined });
         return;
       case RECORD_KIND.SHARED_CURSORS:

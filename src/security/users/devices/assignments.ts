@@ -60,6 +60,10 @@ export class Assignments implements DeviceOwners {
     return this.#stored.entries;
   }
 
+  get hasAssignments(): boolean {
+    return this.entries.size > 0;
+  }
+
   get isConfirmed(): boolean {
     return !this.#restored.entries.has(UNCONFIRMED);
   }

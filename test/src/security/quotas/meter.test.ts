@@ -16,6 +16,7 @@ function setUp(quotas: readonly Quota[], budgetsMax?: number) {
   const source = {
     clock: new TestClock(),
     version: 0,
+    usesCustomers: true,
     throttled,
     noteThrottled: throttled.add.bind(throttled),
     isDevice: (user: string) => user.startsWith('pump'),

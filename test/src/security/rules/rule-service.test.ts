@@ -67,6 +67,7 @@ describe('run-time rules', () => {
         onRoleChange: () => {},
       },
       { ownerOf: () => undefined, onChange: () => {} },
+      { start: () => {} },
     );
 
   beforeEach(async () => {

@@ -2,10 +2,8 @@
 
 import { mapConcurrently } from '../../../../../storage/base/concurrently.ts';
 import { withDeadline } from '../../../../../storage/base/timeout.ts';
-import { customerOfUser } from '../../../../access/customers.ts';
 import { ownerOf } from '../../../../access/owners.ts';
 import { isDeleted } from '../../../../access/principals.ts';
-import { allowsFeature } from '../../../../cluster/feature-level.ts';
 import { mappingOf } from '../../../../mapping/hub-mapping.ts';
 import type { PeerIdentity, Principal, Timer } from '../../../../port/index.ts';
 import { SharedGroups, type SharedGroupsOptions } from '../../../delivery/share/share-groups.ts';
@@ -18,7 +16,6 @@ import { RemoteMember } from './remote-member.ts';
 const VERIFY_INTERVAL_MS = 60_000;
 const VERIFY_CONCURRENCY = 16;
 const VERIFY_WAIT_MS = 500;
-const UPGRADE_POLL_MS = 1000;
 
 interface ShareCoordinatorOptions extends Omit<SharedGroupsOptions, 'ownerOf'> {
   readonly sessions: ClusterSessions;
@@ -32,13 +29,14 @@ export class ShareCoordinator {
   readonly #owners = new Map<string, { principal?: Principal | undefined }>();
   #verifying: Promise<unknown> = Promise.resolve();
   #verifyTimer: Timer | undefined;
-  #upgradeTimer: Timer | undefined;
+  readonly #stopListening: () => void;
   #isClosed = false;
 
   constructor(options: ShareCoordinatorOptions) {
     this.#options = options;
     this.groups = new SharedGroups({ ...options, ownerOf: (id) => this.#owners.get(id)?.principal });
     for (const clientId of this.groups.persistentMemberIds()) this.#owners.set(clientId, {});
+    this.#stopListening = options.hub.access.customers.onStart(() => this.#separateAll());
     void this.#verifyPeriodically();
   }
 
@@ -54,7 +52,7 @@ export class ShareCoordinator {
       await sessions.multiNode.dataPlane.refreshScope(mappingOf(hub).scopes.of([filter]));
     if (this.#isClosed) return undefined;
     const owner = ownerOf(hub.access, body.principal);
-    this.#separate(filter, body.clientId, body.principal);
+    this.groups.separate(filter, body.clientId, body.principal);
     const groupKey = this.groups.keyOf(filter, body.principal);
     if (this.groups.isFull(groupKey, owner)) return 'full';
     if (body.isPersistent) this.#owners.set(body.clientId, { principal: body.principal });
@@ -122,31 +120,22 @@ export class ShareCoordinator {
   close(): void {
     this.#isClosed = true;
     this.#verifyTimer?.cancel();
-    this.#upgradeTimer?.cancel();
+    this.#stopListening();
     for (const memberId of this.#members.keys()) this.#take(memberId);
     this.#owners.clear();
     this.groups.unload();
   }
 
-  /** Calls {@link SharedGroups.separate} as soon as the feature level allows it. */
-  #separate(filter: string, clientId: string, principal: Principal): void {
-    if (allowsFeature(this.#options.hub.cluster, 'customer-names'))
-      this.groups.separate(filter, clientId, principal);
-    else if (customerOfUser(principal) !== undefined && this.#upgradeTimer === undefined)
-      this.#separateAfterUpgrade();
-  }
-
   /** The customers' connected members then join again, in their own groups. */
-  #separateAfterUpgrade(): void {
-    const { cluster, clock } = this.#options.hub;
-    if (!allowsFeature(cluster, 'customer-names')) {
-      this.#upgradeTimer = clock.setTimer(UPGRADE_POLL_MS, () => this.#separateAfterUpgrade());
-      return;
+  #separateAll(): void {
+    const { groups } = this;
+    for (const [memberId, { options, principal }] of this.#members) {
+      const filter = filterOfGroup(options.groupKey);
+      if (options.groupKey !== filter || groups.keyOf(filter, principal) === filter) continue;
+      groups.awaitRejoin(groups.separateConnected(filter, options.clientId, principal));
+      this.#expel(memberId);
     }
-    for (const [memberId, { options, principal }] of this.#members)
-      if (options.groupKey !== this.groups.keyOf(filterOfGroup(options.groupKey), principal))
-        this.#expel(memberId);
-    this.groups.separateAll();
+    groups.separateAll();
   }
 
   #take(memberId: string): RemoteMember | undefined {
@@ -199,7 +188,7 @@ export class ShareCoordinator {
       this.groups.adopt(key, stored?.owner?.name);
       const ownFilter = filterOfGroup(key);
       if (subscriptions.some(({ filter }) => filter === ownFilter || filter === key)) {
-        if (stored?.owner !== undefined) this.#separate(key, clientId, stored.owner);
+        if (stored?.owner !== undefined) this.groups.separate(key, clientId, stored.owner);
         this.groups.readersChanged(key);
       } else this.groups.remove(key, clientId);
     }
