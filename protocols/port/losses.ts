@@ -19,6 +19,8 @@ export interface LossCounts {
   readonly unknown?: number;
   /** QoS 0 messages of outages. Negative if a dismissal included some that the bridge's session has yet to pass. */
   readonly offline?: number;
+  /** QoS 0 messages that may have been forwarded before a crash. Can be negative, like `offline`. */
+  readonly uncertain?: number;
   /** QoS 0 messages for which the link was too slow. */
   readonly congested?: number;
   readonly refused?: number;

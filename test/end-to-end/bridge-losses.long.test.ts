@@ -1,9 +1,10 @@
 // Editing a bridge drops nothing that it still matches, and its losses are listed until they are dismissed.
-import { readFileSync } from 'node:fs';
+import { readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { openMetaStore } from '../../storage/index.ts';
 import { startCluster } from '../helpers/cluster.ts';
+import { copyCrashImage } from '../helpers/crash-image.ts';
 import { startHub, type TestHub } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
@@ -50,6 +51,16 @@ async function startNode(toml: string) {
     async restart(text = toml) {
       await node.hub.stop();
       node.hub = await startHub(path, text, {}, SETTINGS);
+    },
+    /** Restarts from the files that kill -9 would leave. */
+    async crash(beforeStart: () => void) {
+      const image = `${path}-crashed`;
+      copyCrashImage(path, image);
+      await node.hub.stop();
+      rmSync(path, { recursive: true });
+      renameSync(image, path);
+      beforeStart();
+      node.hub = await startHub(path, toml, {}, SETTINGS);
     },
   };
   onTestFinished(() => node.hub.stop().finally(remove));
@@ -177,6 +188,79 @@ describe('QoS 0 messages of an outage', () => {
     const { edge } = await startOutage(`${out('plant/#')}store_and_forward = true`);
     await publish(edge.hub, 'plant/a', numbered('', 30), 0);
     await reaches(edge.hub, { queued: 30, dropped: 0, undismissed: { lost: 0 } });
+  });
+});
+
+describe('QoS 0 messages that were forwarded before a crash', () => {
+  const UNCERTAIN = 'up to 100 at QoS 0 may have been lost in a crash';
+
+  async function crashAfterForwarding(isDown: boolean) {
+    const outage = await startOutage(out('plant/#'));
+    const { link, edge } = outage;
+    link.isDown = false;
+    await reaches(edge.hub, { state: 'connected' });
+    await publish(edge.hub, 'plant/a', numbered('', 100), 0);
+    await reaches(edge.hub, { sent: 100 });
+    await edge.crash(() => (link.isDown = isDown));
+    return outage;
+  }
+
+  test('are listed as uncertain, and not counted as dropped', async () => {
+    const { edge } = await crashAfterForwarding(false);
+    await reaches(edge.hub, { state: 'connected', lag: 0, undismissed: { hasUnknownLoss: true } });
+    await untilLost(edge.hub, UNCERTAIN);
+    await reaches(edge.hub, { dropped: 0, droppedOffline: 0, undismissed: { lost: 0 } });
+    expect(await command(edge.hub, 'status')).not.toContain('has not forwarded');
+    await command(edge.hub, 'bridges dismiss up');
+    await edge.restart();
+    expect(await lossesOf(edge.hub)).toEqual([]);
+  });
+
+  test('leave the losses of the next outage exact', async () => {
+    const { link, edge } = await crashAfterForwarding(true);
+    await publish(edge.hub, 'plant/a', numbered('', 7), 0);
+    await untilLost(edge.hub, `7 ${QOS_0}; ${UNCERTAIN}`);
+    await edge.restart();
+    await untilLost(edge.hub, `7 ${QOS_0}; ${UNCERTAIN}`);
+    link.isDown = false;
+    await reaches(edge.hub, { state: 'connected', lag: 0, dropped: 7 });
+    await edge.restart();
+    expect(await lossesOf(edge.hub)).toEqual([`7 ${QOS_0}; ${UNCERTAIN}`]);
+  });
+
+  test('stay dismissed when the bridge connects', async () => {
+    const { link, edge } = await crashAfterForwarding(true);
+    await untilLost(edge.hub, UNCERTAIN);
+    await command(edge.hub, 'bridges dismiss up');
+    link.isDown = false;
+    await reaches(edge.hub, { state: 'connected', lag: 0 });
+    expect(await lossesOf(edge.hub)).toEqual([]);
+  });
+
+  test('are none if the crash came during an outage', async () => {
+    const { edge } = await startOutage(out('plant/#'));
+    await publish(edge.hub, 'plant/a', numbered('', 30), 0);
+    await edge.crash(() => {});
+    await untilLost(edge.hub, `30 ${QOS_0}`);
+  });
+
+  test("are uncertain after the loss of a cluster's node", async () => {
+    const { link } = await startCentre();
+    link.isDown = false;
+    const cluster = await startCluster({ toml: LISTENER + bridgeTo(link.port, out('plant/#')) });
+    onTestFinished(() => cluster.stop());
+    await cluster.electPreferred();
+    const ownerId = cluster.nodes[0]!.broker.hub.cluster.coordinatorOf('session', '$bridge/up');
+    const other = cluster.nodes.find(({ nodeId }) => nodeId !== ownerId)!;
+    await reaches(other, { state: 'connected', nodeId: ownerId });
+    await publish(other, 'plant/a', ['creates the topic']);
+    await reaches(other, { sent: 1, lag: 0 });
+    await publish(other, 'plant/a', numbered('', 100), 0);
+    await reaches(other, { sent: 101 });
+    cluster.kill(ownerId);
+    await cluster.settled();
+    await reaches(other, { state: 'connected', lag: 0, dropped: 0, undismissed: { lost: 0 } });
+    await untilLost(other, UNCERTAIN);
   });
 });
 

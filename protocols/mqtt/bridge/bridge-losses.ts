@@ -11,10 +11,15 @@ import type {
   SubscriberView,
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
+import { mayHaveBeenSent } from '../sessions/state-records/session-records.ts';
 import type { Crossing } from './crossing.ts';
 
 /** A longer count continues in the background. */
 const WAIT_MS = 200;
+
+/** The causes under which the session drops the QoS 0 messages that lie behind its stored cursors. */
+const QOS_0_CAUSES = ['offline', 'uncertain'] as const;
+type Qos0Cause = (typeof QOS_0_CAUSES)[number];
 
 export class BridgeLosses {
   readonly #context: Context;
@@ -25,8 +30,8 @@ export class BridgeLosses {
   readonly #counting = new CoalescedWork(() => this.#count());
   /** The QoS 0 messages below these offsets have been counted. */
   readonly #readEnds = new WeakMap<Partition, number>();
-  /** The value of `dropped.offline` once the session has passed the counted messages. */
-  #expectedDropCount = 0;
+  /** The values of `dropped` once the session has passed the counted messages. */
+  readonly #expectedDrops = { offline: 0, uncertain: 0 };
   /** The last sample of the queue in each partition. Messages from `endOffset` on may be missing from it. */
   #queued = new Map<Partition, { readonly count: number; readonly endOffset: number }>();
   /** Undefined while the bridge is stopped. */
@@ -41,14 +46,14 @@ export class BridgeLosses {
   }
 
   /** The QoS 0 messages that the session has yet to drop. */
-  get pendingCount(): number {
-    return Math.max(0, this.#expectedDropCount - this.#outgoing.dropped.offline);
+  pendingCount(cause: Qos0Cause): number {
+    return Math.max(0, this.#expectedDrops[cause] - this.#outgoing.dropped[cause]);
   }
 
   get counts(): LossCounts {
-    const { offline: droppedCount = 0, ...others } = this.#context.hub.losses.of(this.#name);
-    const offline = droppedCount + this.pendingCount;
-    return offline > 0 ? { ...others, offline } : others;
+    const counts = { ...this.#context.hub.losses.of(this.#name) };
+    for (const cause of QOS_0_CAUSES) counts[cause] = (counts[cause] ?? 0) + this.pendingCount(cause);
+    return Object.fromEntries(Object.entries(counts).filter(([, count]) => count > 0));
   }
 
   /** Never rejects. An unreadable session also fails the bridge's next attempt, which reports it. */
@@ -117,11 +122,13 @@ export class BridgeLosses {
       if (dispatchers.queues.ofSession(session).cursors.some(({ offset, offlineEnd }) => offset < offlineEnd))
         return;
       // A reset or a deletion can remove counted messages before the session drops them.
-      this.#outgoing.drop('offline', this.pendingCount);
+      for (const cause of QOS_0_CAUSES) this.#outgoing.drop(cause, this.pendingCount(cause));
     } else if (!this.#queuesQos0 && !(await this.#readNewRecords())) return;
     // A restart forgets such messages. If they were dismissed, they must not cancel later losses.
-    const { offline = 0 } = hub.losses.of(this.#name);
-    if (offline < 0 && this.pendingCount === 0) hub.losses.dismiss(this.#name, { offline });
+    for (const cause of QOS_0_CAUSES) {
+      const count = hub.losses.of(this.#name)[cause] ?? 0;
+      if (count < 0 && this.pendingCount(cause) === 0) hub.losses.dismiss(this.#name, { [cause]: count });
+    }
   }
 
   /** Counts the QoS 0 messages that are new in the offline session's queue. False if it could not read them all. */
@@ -130,18 +137,19 @@ export class BridgeLosses {
     const { queues } = dispatchers;
     const mayContinue = () => this.#stopListening !== undefined && !clients.has(this.#clientId);
     const stored = await sessions.peek(this.#clientId);
-    if (stored === undefined || !mayContinue()) return false;
+    if (stored === undefined || stored.isConnected || !mayContinue()) return false;
     const queue = queues.ofStored(this.#clientId, stored);
     const ends = this.#readEnds;
     for (const cursor of queue.cursors)
       cursor.offset = Math.max(cursor.offset, ends.get(cursor.source.partition) ?? 0);
     const isRead =
       (await queues.countOfflineQos0(queue)) === 0 ||
-      (await queues.visit(queue, ({ partition, offset, verdict }) => {
+      (await queues.visit(queue, ({ partition, offset, origin, verdict }) => {
         if (!mayContinue()) return false;
         ends.set(partition, offset + 1);
-        if (verdict === 'offline')
-          this.#expectedDropCount = this.#outgoing.dropped.offline + this.pendingCount + 1;
+        if (verdict !== 'offline') return true;
+        const cause = mayHaveBeenSent(stored.interruptedStamp, origin.stamp) ? 'uncertain' : 'offline';
+        this.#expectedDrops[cause] = this.#outgoing.dropped[cause] + this.pendingCount(cause) + 1;
         return true;
       }));
     for (const { source, offset, offlineEnd } of isRead ? queue.cursors : [])

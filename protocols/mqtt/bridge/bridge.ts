@@ -146,7 +146,7 @@ export class Bridge {
   async view(): Promise<BridgeView> {
     await this.#sampleLag();
     const { cluster } = this.#host.context.hub;
-    const drops = [this.#incoming, this.#outgoing].flatMap(({ dropped }) => Object.values(dropped));
+    const drops = [this.#incoming, this.#outgoing].flatMap(({ certainDrops }) => Object.values(certainDrops));
     const [lastRefusal] = [this.#incoming, this.#outgoing]
       .flatMap((crossing) => crossing.lastRefusal ?? [])
       .sort((left, right) => right.atMs - left.atMs);
@@ -160,14 +160,14 @@ export class Bridge {
       ...this.#backlog,
       sent: this.#outgoing.forwarded,
       received: this.#incoming.forwarded,
-      dropped: drops.reduce((sum, count) => sum + count, this.#losses.pendingCount),
+      dropped: drops.reduce((sum, count) => sum + count, this.#losses.pendingCount('offline')),
       losses: this.#losses.counts,
       lastRefusal,
       failures: this.#outgoing.failures,
       retrying: this.#queue.hasSuspects ? this.#outgoing.lastFailure : undefined,
       held: heldCount > 0 ? { count: heldCount, ...this.#outgoing.lastFailure! } : undefined,
       takeovers: this.#recentTakeovers().length,
-      droppedOffline: this.#outgoing.dropped.offline + this.#losses.pendingCount,
+      droppedOffline: this.#outgoing.dropped.offline + this.#losses.pendingCount('offline'),
       qosLimit: this.#qos.limit,
       throttledRate: this.#pacer.throttledRate,
       refusedFilters: this.#subscriptions.refused,
@@ -192,9 +192,9 @@ export class Bridge {
     sink.add('mqtt_bridge_retained_incomplete', Number(this.#retainedCheck.view?.state === 'incomplete'), {
       bridge,
     });
-    for (const { direction, forwarded, dropped } of [this.#incoming, this.#outgoing]) {
+    for (const { direction, forwarded, certainDrops } of [this.#incoming, this.#outgoing]) {
       sink.add('mqtt_bridge_messages_total', forwarded, { bridge, direction });
-      for (const [reason, count] of Object.entries(dropped))
+      for (const [reason, count] of Object.entries(certainDrops))
         sink.add('mqtt_bridge_dropped_total', count, { bridge, direction, reason });
     }
   }

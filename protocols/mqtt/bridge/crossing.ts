@@ -16,7 +16,15 @@ export class Crossing {
   /** The filters to subscribe to on the source broker. */
   readonly filters: readonly string[];
   forwarded = 0;
-  readonly dropped = { loop: 0, unmatched: 0, refused: 0, congested: 0, offline: 0, retention: 0 };
+  readonly dropped = {
+    loop: 0,
+    unmatched: 0,
+    refused: 0,
+    congested: 0,
+    offline: 0,
+    uncertain: 0,
+    retention: 0,
+  };
   /** Attempts that the target refused temporarily or did not acknowledge. */
   failures = 0;
   lastFailure: MessageProblem | undefined;
@@ -40,6 +48,12 @@ export class Crossing {
         textProperty(PROPERTY.USER_PROPERTY, [VIA_PROPERTY, marker]),
       );
     this.#via = { in: via('in'), out: via('out') };
+  }
+
+  /** The counts of the messages that are known not to have crossed. */
+  get certainDrops(): Readonly<Record<string, number>> {
+    const { uncertain: _, ...certain } = this.dropped;
+    return certain;
   }
 
   targetTopic(sourceTopic: string): string {

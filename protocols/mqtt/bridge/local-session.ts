@@ -21,7 +21,7 @@ import { failureReason, LocalClient, MQTT_5 } from '../server/system/local-clien
 import type { Forwarder } from '../sessions/live/forwarder.ts';
 import type { Session } from '../sessions/live/session.ts';
 import { canStoreRemainder } from '../sessions/persistence/stored-remainders.ts';
-import { NEVER_EXPIRES } from '../sessions/state-records/session-records.ts';
+import { mayHaveBeenSent, NEVER_EXPIRES } from '../sessions/state-records/session-records.ts';
 import { PACKET_TYPE } from '../wire/packets/framing.ts';
 import type { QoS } from '../wire/packets/publish.ts';
 import type { Crossing } from './crossing.ts';
@@ -82,8 +82,9 @@ export class LocalSession {
     this.#forwarder = {
       storeAndForward,
       qosMax: 1,
-      onDropped(reason, count) {
-        if (filters.length > 0) crossing.drop(reason, count);
+      onDropped(reason, count, stamp) {
+        const isUncertain = reason === 'offline' && mayHaveBeenSent(this.interruptedStamp, stamp);
+        if (filters.length > 0) crossing.drop(isUncertain ? 'uncertain' : reason, count);
       },
       onSentAtQos0: () => {
         if (this.#unreadQos0Count === undefined) crossing.drop('offline');
@@ -127,7 +128,7 @@ export class LocalSession {
   async prepare(): Promise<void> {
     const { sessions } = this.#host.context;
     await sessions.settled(this.clientId);
-    const stored = (await sessions.peek(this.clientId))?.subscriptions;
+    const { subscriptions: stored, isConnected } = (await sessions.peek(this.clientId)) ?? {};
     this.#hasBeenConnected =
       stored?.length === 0 || stored?.some(({ identifier }) => identifier !== RETAINED_PENDING) === true;
     const storedByFilter = new Map(stored?.map((subscription) => [subscription.filter, subscription]));
@@ -138,7 +139,8 @@ export class LocalSession {
     this.#retainedPendingFilters = this.#filters.filter(
       (filter) => added.includes(filter) || storedByFilter.get(filter)?.identifier === RETAINED_PENDING,
     );
-    if (added.length + removed.length === 0) return;
+    // After a crash, a connection stores the stamp that separates the uncertain messages from those of an outage.
+    if (added.length + removed.length === 0 && !isConnected) return;
     const client = this.#connect(1);
     try {
       await skipUntil(client, 'connack');

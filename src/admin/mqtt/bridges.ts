@@ -154,7 +154,7 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
         const { qosLimit: _, losses, ...fields } = view;
         const undismissed = losses && {
           lost: countLost(losses),
-          hasUnknownLoss: losses.unknown !== undefined,
+          hasUnknownLoss: (losses.unknown ?? losses.uncertain) !== undefined,
         };
         return {
           ...fields,

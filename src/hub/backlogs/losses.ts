@@ -60,7 +60,9 @@ export class StoredLosses implements Losses {
     const counts: Counts = { ...(this.#writing.get(key) ?? this.#stored?.entries.get(key)) };
     addTo(counts, this.#unstored.get(key) ?? {}, 1);
     return Object.fromEntries(
-      Object.entries(counts).filter(([cause, count]) => count > 0 || (count < 0 && cause === 'offline')),
+      Object.entries(counts).filter(
+        ([cause, count]) => count > 0 || (count < 0 && ['offline', 'uncertain'].includes(cause)),
+      ),
     );
   }
 

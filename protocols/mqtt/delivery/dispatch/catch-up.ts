@@ -212,6 +212,8 @@ export class CatchUp implements Lag, QueueConsumer, RunGate {
   #createOfflineCursor(source: LogSource, offset: number): QueueCursor {
     const cursor = this.#createCursor(source, offset);
     cursor.offlineEnd = source.position;
+    // Only a record's stamp tells whether a bridge may have forwarded it before a crash.
+    if (this.#session.forwarder?.interruptedStamp !== undefined) cursor.stops = 'all';
     if (offset > source.position) {
       this.#aheadOffsets ??= new Map();
       this.#aheadOffsets.set(source, offset);

@@ -49,6 +49,7 @@ export function restoreSession(
   session.hasUnknownLoss = delivery.hasUnknownLoss === true;
   session.perClient.hasUnknownSkips = delivery.hasUnreportedSkips === true;
   session.passedStamp = delivery.checkpoint?.passedStamp;
+  if (session.forwarder) session.forwarder.interruptedStamp = stored.session.interruptedStamp;
   // Also without subscriptions, because the client may subscribe before the resends are complete.
   if (delivery.inFlight.length > 0) session.lag?.pause();
   // Restoring the cursors already searches the backlog, which includes commands for a subscription at QoS 0.

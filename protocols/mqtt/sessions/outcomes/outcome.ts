@@ -2,8 +2,8 @@
 import type { MqttCounters } from '../../counters.ts';
 
 export interface DropListener {
-  /** Reports messages that the session gives up before they reach the bridge. */
-  onDropped(reason: 'offline' | 'congested' | 'retention', count: number): void;
+  /** Reports messages that the session gives up before they reach the bridge. A range has no `stamp`. */
+  onDropped(reason: 'offline' | 'congested' | 'retention', count: number, stamp?: number): void;
 }
 
 interface Loss {

@@ -231,7 +231,7 @@ export class Outcomes {
     const { counter, bridgeReason, warning } = LOSSES[loss];
     this.#counters[counter] += count;
     client.dropped += count;
-    if (bridgeReason !== undefined) client.forwarder?.onDropped(bridgeReason, count);
+    if (bridgeReason !== undefined) client.forwarder?.onDropped(bridgeReason, count, origin?.stamp);
     if (warning === undefined || client.lastWarning === loss) return;
     // A refusal has its own reason code, and an oversized message its own topic.
     if (detail === undefined) client.lastWarning = loss;

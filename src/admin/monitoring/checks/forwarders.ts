@@ -36,10 +36,11 @@ export async function* bridges({ target: { hub, messaging } }: CheckContext): As
     for (const { filter } of refusedFilters)
       yield warning('bridge-filter-refused', `bridge "${name}" cannot subscribe to "${filter}"`, link);
     const losses = describeLosses(bridge.losses ?? {});
+    const verb = losses.length === 1 && bridge.losses?.uncertain ? 'may not have' : 'has not';
     if (losses.length > 0)
       yield warning(
         'bridge-dropping',
-        `bridge "${name}" has not forwarded some messages: ${losses.join('; ')}. To clear this, run: polylog bridges dismiss ${name}`,
+        `bridge "${name}" ${verb} forwarded some messages: ${losses.join('; ')}. To clear this, run: polylog bridges dismiss ${name}`,
         link,
       );
   }
