@@ -1,5 +1,5 @@
 // A rejects topic gets the invalid messages of all writers, so the user who names it needs the rights for that copy.
-import type { Hub, Principal } from '../port/index.ts';
+import type { Hub, Principal, Topics, TopicView } from '../port/index.ts';
 
 export const REJECTS_TOPIC_CONFIG = 'polylog.schema.rejects.topic';
 
@@ -30,4 +30,10 @@ export function checkOwnRejects(
 ): string | undefined {
   if (String(config[REJECTS_TOPIC_CONFIG] ?? '').trim() !== topic) return undefined;
   return `topic "${topic}" cannot be its own rejects topic; name another one in ${REJECTS_TOPIC_CONFIG}`;
+}
+
+/** The name of the topic's rejects topic, if that is validated too, and therefore takes no copies. */
+export function unusableRejectsTopic(topics: Pick<Topics, 'get'>, { config }: TopicView): string | undefined {
+  const name = config.validation?.rejectsTopic;
+  return name !== undefined && topics.get(name)?.config.validation ? name : undefined;
 }

@@ -335,6 +335,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'tls-crl-expired':
       'A list in `tls.crl` is past its next update, so the certificates of its CA are rejected.',
     'tls-handshake-failed': 'A TLS handshake failed or timed out.',
+    'rejects-topic-validated': 'A rejects topic is validated itself, so it keeps no invalid messages.',
     'topic-config-without-effect':
       'A topic config was stored but has no effect. Logged once per config name.',
     'topic-configured': "A topic's configuration changed.",

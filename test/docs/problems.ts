@@ -132,6 +132,7 @@ const CONDITIONS: Record<string, string> = {
     'A queue has [lost records](../guides/queues.md#how-a-queue-works) that no worker had finished. Dismiss them',
   'records-unreadable':
     'Readers [skip damaged offsets](../operations/repair.md#damaged-records) of a partition that has no other replica',
+  'rejects-topic-validated': 'A rejects topic is validated, so it keeps nothing',
   'schema-mismatch':
     'A topic refused a value that does not match its [schema](../guides/schemas.md#validation), in the last 15 minutes',
   'schema-registry-failing':

@@ -32,6 +32,7 @@ import { TopicCreators } from './creators.ts';
 import { changesToMatchDeclaration, type DeclaredTopics } from './declared-topics.ts';
 import type { TopicRecord } from './meta-records.ts';
 import type { TopicChange, TopicRegistry } from './registry.ts';
+import { checkRejectsChange, warnAboutRejectsTopics } from './rejects-topics.ts';
 import { bindingsOf } from './schema-bindings.ts';
 import {
   buildHubTopic,
@@ -86,6 +87,7 @@ export class HubTopics implements Topics {
     this.#options = options;
     this.#registry = options.backend.registry;
     warnAboutConfigsWithoutEffect(this, options.log);
+    warnAboutRejectsTopics(this, options.log);
     this.onChange(({ kind, topic }) => {
       if (kind === 'deleted') this.#creators.release(topic.name);
     });
@@ -116,6 +118,12 @@ export class HubTopics implements Topics {
   }
 
   async create(request: CreateTopicRequest): Promise<TopicView | TopicError> {
+    const { name, config } = request;
+    const rejection = this.#registry.get(name) === undefined ? this.#checkRejects(name, config) : undefined;
+    return rejection ?? this.#createUserTopic(request);
+  }
+
+  async #createUserTopic(request: CreateTopicRequest): Promise<TopicView | TopicError> {
     if (isReservedTopicName(request.name) && this.#registry.get(request.name) === undefined) {
       return internalTopicError(request.name);
     }
@@ -199,7 +207,12 @@ export class HubTopics implements Topics {
     options: AlterOptions = {},
   ): Promise<undefined | TopicError> {
     const { declared } = this.#options;
-    return this.#alterConfig(name, changes, options, (config) => declared.checkConfig(name, config));
+    return this.#alterConfig(
+      name,
+      changes,
+      options,
+      (config) => declared.checkConfig(name, config) ?? this.#checkRejects(name, config),
+    );
   }
 
   addPartitions(
@@ -215,7 +228,13 @@ export class HubTopics implements Topics {
     const { name, partitions, config, replicationFactor = -1 } = declared;
     const topic = this.#registry.get(name);
     if (topic === undefined) {
-      const created = await this.create({ name, partitions, replicationFactor, config, validateOnly });
+      const created = await this.#createUserTopic({
+        name,
+        partitions,
+        replicationFactor,
+        config,
+        validateOnly,
+      });
       return 'error' in created ? created : undefined;
     }
     const changes = changesToMatchDeclaration(declared, topic.record.config);
@@ -224,10 +243,17 @@ export class HubTopics implements Topics {
     return this.#addPartitions(name, partitions, { validateOnly });
   }
 
-  validatesNewTopic(name: string): boolean {
+  #checkRejects(name: string, overrides: TopicRecord['config']): TopicError | undefined {
+    const proposal = { name, overrides, isValidated: this.validatesNewTopic(name, overrides) };
+    const message = checkRejectsChange(this, proposal, this.#registry.get(name)?.record.config ?? {});
+    return message === undefined ? undefined : { error: 'invalid-config', message };
+  }
+
+  validatesNewTopic(name: string, overrides: TopicRecord['config'] = {}): boolean {
     const { defaultConfig, schemaBindings } = this.#options;
     return (
-      effectiveTopicConfig({}, defaultConfig, 1, bindingsOf(name, schemaBindings)).validation !== undefined
+      effectiveTopicConfig(overrides, defaultConfig, 1, bindingsOf(name, schemaBindings)).validation !==
+      undefined
     );
   }
 
@@ -240,7 +266,7 @@ export class HubTopics implements Topics {
     name: string,
     changes: readonly TopicConfigChange[],
     { others = 'kept', validateOnly = false, expected }: AlterOptions,
-    checkDeclared: (config: TopicRecord['config']) => TopicError | undefined = () => undefined,
+    checkRequested: (config: TopicRecord['config']) => TopicError | undefined = () => undefined,
   ): Promise<undefined | TopicError> {
     return this.#options.backend.exclusive(name, async (): Promise<undefined | TopicError> => {
       const topic = this.#userTopic(name);
@@ -257,7 +283,7 @@ export class HubTopics implements Topics {
       const volumes = volumesOf(changed.config, {});
       const isRebound = !isDeepStrictEqual(volumes, volumesOf(topic.record.config, {}));
       const rejection =
-        checkDeclared(changed.config) ?? (isRebound ? this.#checkVolumes(volumes, false) : undefined);
+        checkRequested(changed.config) ?? (isRebound ? this.#checkVolumes(volumes, false) : undefined);
       if (rejection !== undefined || validateOnly) return rejection;
       return this.#options.backend.setConfig(topic, changed.config);
     });

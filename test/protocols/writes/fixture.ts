@@ -299,7 +299,11 @@ export async function startWritesHub(toml = '', directory?: string) {
         .publish(`${topic}/k`, message.value, { userProperties: { '': emptyHeaders(message) } })
         .catch(refusable),
     async 'schema rejects'(topic, message) {
-      await produce(await createSource({ ...VALIDATED, 'polylog.schema.rejects.topic': topic }), message);
+      // Only the configuration file can name a validated rejects topic.
+      const name = await createSource();
+      const config = { ...VALIDATED, 'polylog.schema.rejects.topic': topic };
+      await hub.topics.declare({ name, partitions: 1, config }, false);
+      await produce(name, message);
     },
     async 'queue dead letter'(topic, message) {
       const source = await createSource();

@@ -1,8 +1,10 @@
 // Checks of the records that clients write: schemas, keys, headers and delays.
+
 import { ATTRIBUTE } from '../../../../protocols/mapping/attribute-names.ts';
 import { mappingOf } from '../../../../protocols/mapping/hub-mapping.ts';
 import { keyAdvice } from '../../../../protocols/mapping/unmatched-keys.ts';
 import { ignoredHeadersOf } from '../../../../protocols/writes/header-checks.ts';
+import { REJECTS_TOPIC_CONFIG, unusableRejectsTopic } from '../../../../protocols/writes/rejects-setting.ts';
 import { validatedTopics } from '../../topics/validation-routes.ts';
 import { type CheckContext, error, type Problem, pageLink, warning } from './problem.ts';
 
@@ -36,12 +38,20 @@ export function* schemaRegistry({ target: { hub } }: CheckContext): Generator<Pr
 
 export function* invalidValues({ target: { hub }, principal }: CheckContext): Generator<Problem> {
   for (const topic of validatedTopics(hub, principal)) {
+    const link = pageLink('topics', { topic: topic.name });
+    const rejectsTopic = unusableRejectsTopic(hub.topics, topic);
+    if (rejectsTopic !== undefined)
+      yield warning(
+        'rejects-topic-validated',
+        `topic "${topic.name}" keeps no invalid messages, because its rejects topic "${rejectsTopic}" is validated too. Name another one in ${REJECTS_TOPIC_CONFIG}`,
+        link,
+      );
     const { invalid, lastFailure, notKept, lastNotKept } = hub.validation.status(topic);
     if (lastFailure === null || lastFailure.atMs < hub.clock.now() - RECENT_DROP_MS) continue;
     const lost =
       lastNotKept === null ? '' : `. Its rejects topic lacks ${notKept} of them: ${lastNotKept.reason}`;
     const message = `topic "${topic.name}" has refused values that do not match its schema: ${invalid}${lost}`;
-    yield warning('schema-mismatch', message, pageLink('topics', { topic: topic.name }));
+    yield warning('schema-mismatch', message, link);
   }
 }
 

@@ -543,7 +543,8 @@ describe('an open hub', async () => {
   it('keeps no message twice, and none in a validated topic', async () => {
     await prepare('again');
     await errorOf('again', record(BAD, [['polylog.reject.reason', Buffer.from('earlier')]]));
-    await create('loop', 'again');
+    const config = { 'polylog.schema.validation': 'true', 'polylog.schema.rejects.topic': 'again' };
+    await hub.topics.declare({ name: 'loop', partitions: 1, config }, false);
     await errorOf('loop', record(BAD));
     expect([await status('again'), await status('loop')]).toMatchObject([
       { kept: 0, notKept: 1, lastNotKept: { reason: 'the message comes from a rejects topic' } },
