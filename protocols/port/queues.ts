@@ -205,6 +205,8 @@ export interface QueueView extends QueueSummary {
   readonly partitions: readonly QueuePartitionView[];
   /** The answer to a {@link GivenUpQuery}. */
   readonly givenUpRecords?: readonly GivenUpView[];
+  /** The answer to a {@link DeadLetterQuery}. A 0.12.0 coordinator omits it. */
+  readonly deadLetterPage?: DeadLetterPage;
   /** Present if failures were requested. */
   readonly failedRecords?: readonly FailedRecord[];
   readonly deadLetterRange?: DeadLetterRange | undefined;
@@ -241,6 +243,17 @@ export interface QueueDismissal extends QueueSelection {
 export interface GivenUpQuery {
   readonly after?: (QueuePartitionId & { readonly offset: number }) | undefined;
   readonly countMax: number;
+}
+
+export interface DeadLetterQuery {
+  /** A position in the dead-letter topic. */
+  readonly from: { readonly partition: number; readonly offset: number };
+  readonly countMax: number;
+}
+
+export interface DeadLetterPage {
+  readonly records: readonly FailedRecord[];
+  readonly next: DeadLetterQuery['from'] | null;
 }
 
 export interface GivenUpView extends QueuePartitionId {
@@ -284,7 +297,10 @@ type Done = Record<never, never>;
 export interface QueueOperations {
   heartbeat: [QueueHeartbeat, QueueMembership];
   exists: [Done, Done];
-  describe: [{ readonly givenUp?: GivenUpQuery; readonly failures?: true }, QueueView];
+  describe: [
+    { readonly givenUp?: GivenUpQuery; readonly deadLetters?: DeadLetterQuery; readonly failures?: true },
+    QueueView,
+  ];
   /** Settings can be stored before the queue exists. */
   settings: [Done, { readonly settings: readonly QueueSetting[] }];
   configure: [QueueConfigChange, Done];

@@ -98,6 +98,30 @@ test("a queue's own dead letters are a problem until they are sent back or dismi
   expect(await run('status')).not.toContain('dead letters');
 });
 
+test("a queue lists all its dead letters in pages, without another queue's or those sent back", async () => {
+  const hub = await start();
+  await hub.createTopic('jobs');
+  const { topics } = hub.current().broker.hub;
+  await topics.create({ name: 'dlq.jobs', partitions: 3, replicationFactor: 1, config: DLQ_CONFIG });
+  for (const queue of ['other', 'g'])
+    await hub.http('PATCH', `queues/${queue}/settings`, { settings: DEAD_LETTERS });
+  await reject(hub.current(), 'other', 5);
+  await reject(hub.current(), 'g', 45);
+  await hub.until({ deadLetters: 45 });
+  await hub.http('POST', 'queues/g/given-up:redrive', {
+    records: [{ topic: 'jobs', partition: 0, offset: 49 }],
+  });
+  const pages: number[][] = [];
+  for (let cursor: string | null = ''; cursor !== null;) {
+    const page = await hub.http('GET', `queues/g/dead-letters?limit=20${cursor && `&cursor=${cursor}`}`);
+    pages.push(page.items.map(({ offset }) => offset));
+    cursor = page.next;
+  }
+  expect(pages.map(({ length }) => length)).toEqual([20, 20, 4]);
+  expect(pages.flat().sort((a, b) => a - b)).toEqual(Array.from({ length: 44 }, (_, at) => 5 + at));
+  expect(await command(hub.current(), 'queues dead-letters g')).toMatch(/^jobs +0 +48 +1$/m);
+});
+
 test('a cluster lists dead letters after a failover, and dismisses them through any node', {
   timeout: 60_000,
 }, async () => {
@@ -120,6 +144,8 @@ test('a cluster lists dead letters after a failover, and dismisses them through 
   await expectListed(6);
   await cluster.node((node.nodeId % 3) + 1).stop();
   await expectListed(6);
+  for (const queue of 'abcdef')
+    expect(await command(node, `queues dead-letters ${queue}`)).toMatch(/^jobs +0 +\d +1$/m);
   for (const queue of 'abcde')
     expect(await command(node, `queues dismiss ${queue} --dead-letters`)).toContain(': 1.');
   await expectListed(1);

@@ -12,6 +12,7 @@ import { errorResponses, integerQuery } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import {
   DISMISSAL_BYTES_MAX,
+  deadLetterPage,
   dismissalSchema,
   dismissedSchema,
   givenUpPage,
@@ -207,6 +208,37 @@ export function queueRoutes(server: HttpServer, { hub }: AdminTarget): void {
           .filter(({ topic }) => hub.access.allows(principal, 'describe', 'topic', topic))
           .map(({ topicId: _topicId, ...record }) => record),
         next: last === undefined ? null : encodeCursor(`${last.topicId} ${last.partition} ${last.offset}`),
+      };
+    },
+  });
+
+  server.get('/api/v1/queues/:queue/dead-letters', {
+    config: { role: 'viewer', errorCodes: ['not_found', 'not_ready'] },
+    schema: {
+      operationId: 'listQueueDeadLetters',
+      summary: 'List the records whose dead letters were neither sent back nor dismissed.',
+      tags,
+      params,
+      querystring: pageQuery.omit({ search: true }),
+      response: { 200: deadLetterPage, ...errorResponses },
+    },
+    handler: async ({ principal, params: { queue }, query }) => {
+      requireAccess(hub.access, principal, 'describe', 'group', queue);
+      const { limit, after = '0 0' } = nameQuery(query);
+      const [, partition, offset] = /^(\d{1,9}) (\d{1,15})$/.exec(after)?.map(Number) ?? [];
+      if (partition === undefined || offset === undefined) throw invalidCursorError();
+      const deadLetters = { from: { partition, offset }, countMax: limit };
+      const page = unwrap(await hub.queues.ask('describe', queue, { deadLetters })).deadLetterPage;
+      if (page === undefined)
+        throw new AdminError(
+          'not_ready',
+          "the queue's coordinator runs an earlier release, which cannot list dead letters",
+        );
+      return {
+        items: page.records
+          .filter(({ topic }) => hub.access.allows(principal, 'describe', 'topic', topic))
+          .map(({ state: _state, ...record }) => record),
+        next: page.next && encodeCursor(`${page.next.partition} ${page.next.offset}`),
       };
     },
   });

@@ -109,6 +109,14 @@ export const givenUpPage = pageSchema(
   'A page of given-up records.',
 );
 
+export const deadLetterPage = pageSchema(
+  z
+    .strictObject({ topic: z.string(), partition: count, offset: count, attempts: count })
+    .meta({ id: 'QueueDeadLetter', description: 'The record of a dead letter, and its failed attempts.' }),
+  'QueueDeadLetterPage',
+  'A page of dead-lettered records that can be sent back.',
+);
+
 /** The fields that the dismissals of queues and sinks share. */
 export const dismissal = {
   records: z
@@ -178,6 +186,7 @@ export const redrivenSchema = z
 export type QueueItem = z.output<typeof summary>;
 export type QueueDetail = z.output<typeof queueSchema>;
 export type QueueGivenUp = z.output<typeof givenUpPage>['items'][number];
+export type QueueDeadLetter = z.output<typeof deadLetterPage>['items'][number];
 export type QueueSettings = z.output<typeof settingsSchema>;
 export type Dismissed = z.output<typeof dismissedSchema>;
 export type Redriven = z.output<typeof redrivenSchema>;

@@ -2,6 +2,7 @@ import { InvalidArgumentError } from 'commander';
 import type { Page } from '../../admin/http/paging.ts';
 import type {
   Dismissed,
+  QueueDeadLetter,
   QueueDetail,
   QueueGivenUp,
   QueueItem,
@@ -70,6 +71,22 @@ export function addQueueCommands(cli: CommandLine): void {
           admin.items<QueueGivenUp>(`${queuePath(name)}/given-up`),
           GIVEN_UP_HEADINGS,
           givenUpCells,
+        ),
+      ),
+    );
+
+  addAdminCommand(queues, 'dead-letters', 'list the records whose dead letters can be sent back', [
+    'queues dead-letters resize',
+  ])
+    .argument('<queue>', 'queue name')
+    .action(
+      adminAction(cli, (admin, options: AdminOptions, name: string) =>
+        printItems(
+          io,
+          options,
+          admin.items<QueueDeadLetter>(`${queuePath(name)}/dead-letters`),
+          ['TOPIC', 'PARTITION', 'OFFSET', 'FAILED ATTEMPTS'],
+          ({ topic, partition, offset, attempts }) => [topic, partition, offset, attempts],
         ),
       ),
     );
@@ -244,7 +261,9 @@ function formatQueue(queue: QueueDetail, givenUp: readonly QueueGivenUp[], colum
       columns,
     ),
     ...(queue.deadLetters
-      ? [`Dead letters that "polylog queues redrive" sends back: ${queue.deadLetters}.\n`]
+      ? [
+          `Dead letters that "polylog queues redrive" sends back: ${queue.deadLetters}. "polylog queues dead-letters" lists them all.\n`,
+        ]
       : []),
     ...(queue.failedRecords?.length
       ? [

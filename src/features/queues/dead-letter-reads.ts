@@ -1,5 +1,5 @@
 // Recognizes a queue's dead letters in their topic, and keeps the position from which they still wait.
-import type { Partition, RecordCursor } from '../../../protocols/port/index.ts';
+import type { FailedRecord, Partition, RecordCursor } from '../../../protocols/port/index.ts';
 import { DECODED_HEADERS_MAX } from '../../../protocols/records/decoded-headers.ts';
 import { correctedMs } from '../../../storage/base/wall-time.ts';
 import { HEADER_PREFIX } from './dead-letters.ts';
@@ -39,6 +39,15 @@ export function parseLetter(queue: Queue, log: Partition, record: RecordCursor):
   // Any producer can write these headers.
   const deliveryCount = Number(/^\d{1,9}$/.exec(fields.get('delivery.count') ?? '')?.[0] ?? 0);
   return { offset: record.offset, deliveryCount, source: isKnown ? { partition, offset } : undefined };
+}
+
+/** Empty if the letter's record is no longer in its topic. */
+export function recordOf({ source, deliveryCount: attempts }: Letter): FailedRecord[] {
+  const log = source?.partition.log;
+  if (log === undefined || source!.offset < log.logStartOffset) return [];
+  return [
+    { topic: log.topic, partition: log.partition, offset: source!.offset, attempts, state: 'dead-lettered' },
+  ];
 }
 
 /** The dead letters below this offset were redriven, dismissed or deleted. */

@@ -87,13 +87,16 @@ export const OPERATIONS: Operations = {
 
   exists: async ({ queue }) => checkExists(queue) ?? {},
 
-  async describe({ queue, dispatcher }, { givenUp, failures }) {
+  async describe({ queue, dispatcher }, { givenUp, deadLetters, failures }) {
+    const deadLetterPage = deadLetters && (await dispatcher.waitingLetters.list(deadLetters));
+    if (typeof deadLetterPage === 'string') return queueError('unavailable', deadLetterPage);
     if (queue.state === 'created') await refresh(dispatcher, true);
     if (!(await queue.storage.confirm())) return UNAVAILABLE;
     return (
       checkExists(queue) ?? {
         ...describe(dispatcher),
         ...(givenUp && { givenUpRecords: listGivenUp(queue, givenUp) }),
+        ...(deadLetterPage && { deadLetterPage }),
         ...(failures && {
           failedRecords: listFailed(dispatcher),
           deadLetterRange: dispatcher.waitingLetters.range,

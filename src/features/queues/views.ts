@@ -1,4 +1,5 @@
 // A queue as the admin interfaces and the metrics show it.
+
 import type {
   FailedRecord,
   GivenUpQuery,
@@ -8,6 +9,7 @@ import type {
   QueueSummary,
   QueueView,
 } from '../../../protocols/port/index.ts';
+import { recordOf } from './dead-letter-reads.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { FAILED_RECORDS_LISTED_MAX, PENDING_PER_LANE_MAX } from './limits.ts';
 import type { Queue } from './queue.ts';
@@ -143,20 +145,7 @@ export function listFailed({ queue, waitingLetters }: Dispatcher): FailedRecord[
       }
   }
   failing.sort((left, right) => right.attempts - left.attempts);
-  const deadLettered = waitingLetters.first.flatMap(({ source, deliveryCount: attempts }): FailedRecord[] => {
-    const log = source?.partition.log;
-    if (log === undefined || source!.offset < log.logStartOffset) return [];
-    return [
-      {
-        topic: log.topic,
-        partition: log.partition,
-        offset: source!.offset,
-        attempts,
-        state: 'dead-lettered',
-      },
-    ];
-  });
-  return [...failing.slice(0, FAILED_RECORDS_LISTED_MAX), ...deadLettered];
+  return [...failing.slice(0, FAILED_RECORDS_LISTED_MAX), ...waitingLetters.first.flatMap(recordOf)];
 }
 
 /** Ordered by partition and offset. */

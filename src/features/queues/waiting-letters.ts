@@ -1,9 +1,15 @@
 // Counts the dead letters of a queue that were neither redriven nor dismissed. Other queues can share their topic, so
 // it is read: once, and again only after the queue's position in it has moved.
-import type { DeadLetterRange, Partition } from '../../../protocols/port/index.ts';
+import type {
+  DeadLetterPage,
+  DeadLetterQuery,
+  DeadLetterRange,
+  FailedRecord,
+  Partition,
+} from '../../../protocols/port/index.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { sum } from '../../../storage/base/sum.ts';
-import { advance, type Letter, parseLetter, pickedIn, positionIn } from './dead-letter-reads.ts';
+import { advance, type Letter, parseLetter, pickedIn, positionIn, recordOf } from './dead-letter-reads.ts';
 import { FAILED_RECORDS_LISTED_MAX } from './limits.ts';
 import { visitRecords } from './log-reads.ts';
 import type { Queue } from './queue.ts';
@@ -53,6 +59,35 @@ export class WaitingLetters {
       while (tally.endOffset < log.highWatermark && reads++ < READS_PER_REFRESH_MAX)
         if (!(await this.#extend(tally, log, log.highWatermark))) break;
     }
+  }
+
+  /** Lists the records of the letters in the order of their topic. A page can end early. Returns the reason if a read fails. */
+  async list({ from, countMax }: DeadLetterQuery): Promise<DeadLetterPage | string> {
+    const queue = this.#queue;
+    const records: FailedRecord[] = [];
+    let reads = 0;
+    await this.refresh();
+    for (const log of this.#logs.slice(from.partition)) {
+      const { partition } = log;
+      let offset = Math.max(positionIn(queue, log), partition === from.partition ? from.offset : 0);
+      while (offset < log.highWatermark) {
+        if (reads++ === READS_PER_REFRESH_MAX) return { records, next: { partition, offset } };
+        let next: DeadLetterPage['next'] = null;
+        const readEnd = await visitRecords(queue.cursor, log, { offset, maxBytes: READ_BYTES }, (record) => {
+          const letter = parseLetter(queue, log, record);
+          if (letter === undefined) return true;
+          if (records.length < countMax) records.push(...recordOf(letter));
+          else next = { partition, offset: letter.offset };
+          return next === null;
+        });
+        if (typeof readEnd === 'string') return `Cannot read ${log.topic}-${partition}: ${readEnd}`;
+        if (next !== null) return { records, next };
+        if (readEnd <= offset) break;
+        offset = readEnd;
+        await nextSlice('queues');
+      }
+    }
+    return { records, next: null };
   }
 
   /** Moves the queue's positions past the counted dead letters in the range, and returns their number. */

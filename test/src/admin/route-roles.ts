@@ -6,7 +6,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
     getSeries sendCommand getCommand countCommandRecipients`,
   viewer: `getReassignments getInfo getClusterStatus listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
     previewRetention getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
-    listQueues getQueue getQueueSettings listQueueGivenUp listMqttDevices getMqttDevice listMqttDeviceMessages
+    listQueues getQueue getQueueSettings listQueueGivenUp listQueueDeadLetters listMqttDevices getMqttDevice listMqttDeviceMessages
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview listProblems getHistory
     listPartitionReplicas getScrub getBackups getClock listVolumes getTopicVolumes listConsumers getConsumer listMqttTopics listSinks listSinkGivenUp
     getDelayQueue listDelayedMessages getDelayedMessage listGroupCommands`,

@@ -43,6 +43,14 @@ export const queuesArea: Area = {
         rejected(`${PATH}/working/given-up?cursor=YQ`, 400, 'invalid_request', 'cursor'),
       ],
     },
+    [`GET ${PATH}/{queue}/dead-letters`]: {
+      valid: [`${PATH}/working/dead-letters`, `${PATH}/working/dead-letters?limit=1`],
+      invalid: [
+        rejected(`${PATH}/none/dead-letters`, 404, 'not_found'),
+        rejected(`${PATH}/hidden/dead-letters`, 403, 'forbidden'),
+        rejected(`${PATH}/working/dead-letters?cursor=YQ`, 400, 'invalid_request', 'cursor'),
+      ],
+    },
     [`DELETE ${PATH}/{queue}/given-up`]: {
       valid: [`${PATH}/working/given-up`],
       invalid: [
