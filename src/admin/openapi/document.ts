@@ -25,7 +25,11 @@ const DESCRIPTION = `Administers and monitors a running hub.
 Responses are JSON unless stated otherwise. Offsets and byte counts are exact up to 2^53 − 1. Timestamps are milliseconds
 since the epoch. To paginate, pass a page's \`next\` value as \`cursor\` until it is null.
 
-With security enabled, an operation requires at least the role in its \`x-role\`, and the access rules apply.
+With security enabled, log in with each request. Send a user's name and password (\`curl --user NAME URL\`), a client
+certificate, or an API token or JWT as \`Authorization: Bearer TOKEN\`. \`POST /api/v1/auth/login\` exchanges a password or
+token for a cookie. Writes with that cookie must send the returned \`csrfToken\` as \`X-CSRF-Token\`.
+
+With security enabled, an operation also requires at least the role in its \`x-role\`, and the access rules apply.
 \`x-roles\` describes the roles.
 
 Errors use the \`Error\` schema. Unknown parameters are rejected. Any operation may also return 405 (\`method_not_allowed\`),
