@@ -1,10 +1,12 @@
 // Draws each series as steps of averages within a band from minimum to maximum. Dragging selects a range.
+
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
 import type { SeriesPoint } from '../../admin/series/schemas.ts';
 import { formatLocalTime, formatReading, formatTime, shorten } from '../format/numbers.ts';
 import { useStore } from '../state/store.ts';
 import { theme } from '../state/theme.ts';
+import { KEYBOARD_LEGEND } from '../ui/legend.ts';
 import { lastValueOf, type Plot, type Series } from './load.ts';
 import type { Range } from './range.ts';
 import { stepsOf } from './steps.ts';
@@ -24,6 +26,7 @@ interface Props {
 
 export function BandChart(props: Props) {
   const container = useRef<HTMLElement>(null);
+  const drawn = useRef<uPlot>(null);
   const currentTheme = useStore(theme);
   useLayoutEffect(() => {
     const element = container.current!;
@@ -37,11 +40,19 @@ export function BandChart(props: Props) {
     const chart = new uPlot(chartOptions(props, element), uPlot.join(tables), element);
     const observer = new ResizeObserver(() => chart.setSize({ width: element.clientWidth, height: HEIGHT }));
     observer.observe(element);
+    drawn.current = chart;
     return () => {
       observer.disconnect();
       chart.destroy();
     };
-  }, [currentTheme, props.series, props.hidden.join('\n')]);
+  }, [currentTheme, props.series]);
+  // A new chart would take the focus from its legend.
+  useLayoutEffect(() => {
+    for (const [index, { topic }] of props.series.entries()) {
+      const show = !props.hidden.includes(topic);
+      if (drawn.current!.series[index + 1]!.show !== show) drawn.current!.setSeries(index + 1, { show });
+    }
+  }, [props.hidden.join('\n')]);
   return <figure ref={container} class="chart" aria-label="History" />;
 }
 
@@ -61,6 +72,7 @@ function chartOptions({ plot, series, hidden, onHide, onZoom }: Props, element: 
     width: element.clientWidth,
     height: HEIGHT,
     padding: [8, 32, 0, 0],
+    plugins: [KEYBOARD_LEGEND],
     cursor: { y: false, drag: { x: true, y: false, setScale: false, dist: DRAG_PIXELS_MIN } },
     scales: {
       x: {

@@ -90,7 +90,7 @@ function PlotForm({ query, onSubmit }: { query: PlotQuery; onSubmit(): void }) {
     const filter = filters.filter(Boolean).join('\n');
     const [from, to] = [values.from, values.to].map(toAddressTime);
     const isSameTopic = filter === query.filters.join('\n');
-    setParams({ filter, field, from, to, ...(!isSameTopic && { kafkaTopic: '' }) });
+    setParams({ filter, field, from, to, ...(!isSameTopic && { kafkaTopic: '', hide: '' }) });
     onSubmit();
   }
   return (

@@ -30,7 +30,7 @@ export function SeriesTable({ plot, series }: { plot: Plot; series: readonly Ser
           title: 'Topic',
           class: 'mono fill',
           cell: ({ topic }) => (
-            <a href={linkWith({ filter: topic })} title="Plot only this topic">
+            <a href={linkWith({ filter: topic, hide: '' })} title="Plot only this topic">
               {topic}
             </a>
           ),

@@ -1,9 +1,11 @@
 // A time series chart that follows the container's width and the theme.
+
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
 import { formatBytes, formatCompact, formatLocalTime } from '../format/numbers.ts';
 import { useStore } from '../state/store.ts';
 import { theme } from '../state/theme.ts';
+import { KEYBOARD_LEGEND } from './legend.ts';
 import { Empty } from './states.tsx';
 
 const HEIGHT = 150;
@@ -82,6 +84,7 @@ function plotOptions(
     width: element.clientWidth,
     height: fitted ? FITTED_HEIGHT : HEIGHT,
     padding: [8, 24, 0, 0],
+    plugins: [KEYBOARD_LEGEND],
     cursor: { y: false, drag: { x: false, y: false } },
     scales: fitted ? {} : { y: { range: (_plot, _min, max) => [0, Math.max(4, max * 1.1)] } },
     axes: [
