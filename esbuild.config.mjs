@@ -142,8 +142,10 @@ for (const { path: file, text } of command.outputFiles) {
 }
 
 /** The bundled browser libraries have licences that require their notices in every copy. */
-const notices = ['preact', 'uplot', 'msgpackr', 'cborg', 'fflate', 'diff'].map((name) => {
-  const license = fs.readFileSync(path.join(import.meta.dirname, 'node_modules', name, 'LICENSE'), 'utf8');
+const notices = ['preact', 'uplot', 'msgpackr', 'cborg', 'fflate', 'diff', 'jsonc-parser'].map((name) => {
+  const directory = path.join(import.meta.dirname, 'node_modules', name);
+  const [file] = fs.globSync('LICENSE*', { cwd: directory });
+  const license = fs.readFileSync(path.join(directory, file), 'utf8');
   return `/*! ${name}\n${license}*/`;
 });
 

@@ -53,6 +53,7 @@ const PROTOCOL_IMPORTS = [
 /** The files of the hub that the dashboard bundles. They import only each other. */
 const SHARED_WITH_DASHBOARD = [
   'protocols/mapping/sparkplug-topic.ts',
+  'src/admin/bounds.ts',
   'src/admin/commands/command-id.ts',
   'src/admin/csv.ts',
   'src/admin/forwarder-states.ts',
@@ -60,6 +61,7 @@ const SHARED_WITH_DASHBOARD = [
   'src/admin/series/csv.ts',
   'src/config/definitions/topic-names.ts',
   'src/config/units.ts',
+  'src/features/schemas/formats/json-keywords.ts',
   'protocols/mapping/overflow-topic.ts',
   'protocols/mapping/topic-filter.ts',
   'protocols/records/reading-number.ts',

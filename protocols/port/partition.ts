@@ -257,6 +257,11 @@ export interface Partition {
 
   /** Segments, oldest first. Reads only the index, and rejects if that fails. */
   segments(): Promise<readonly SegmentView[]>;
+  /**
+   * Whether transactions or compaction may have left offsets without a record. Reads no records, and never rejects.
+   * It is true on a node without a replica.
+   */
+  mayBeSparse(): Promise<boolean>;
   /** The log start offset that retention would set now under these limits. Rejects if the log cannot be read. */
   previewStart(limits: RetentionLimits): Promise<number>;
   /** Locates the batch that contains the offset or, in a compaction gap, the next batch below the high watermark. */

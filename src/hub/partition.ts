@@ -62,6 +62,8 @@ const PUBLISHED: Published = {};
 const ALREADY_PUBLISHED: Promise<Published> = Promise.resolve(PUBLISHED);
 /** After this, a reopen that hangs stops holding up the connections that publish to the partition. */
 const REOPENING_WAIT_MAX_MS = 10_000;
+/** A stalled disk must not hold up the lists of topics. */
+const SPARSE_CHECK_MAX_MS = 5000;
 const NO_BYTES = Buffer.alloc(0);
 
 export class HubPartition implements Partition {
@@ -636,6 +638,12 @@ export class HubPartition implements Partition {
     const leader = this.#remoteLeader();
     if (leader !== undefined) return leader.segments();
     return (await this.#log?.reads.segments()) ?? [];
+  }
+
+  async mayBeSparse(): Promise<boolean> {
+    if (this.#log === undefined || this.lastStableOffset < this.highWatermark) return true;
+    const answer = this.#log.mayBeSparse().catch(() => true);
+    return (await withDeadline(this.#clock, SPARSE_CHECK_MAX_MS, answer)) !== false;
   }
 
   async previewStart(limits: RetentionLimits): Promise<number> {

@@ -1,7 +1,7 @@
 // The segmented log of one partition. The owner sets the high watermark and the `on…` callbacks. Neither the high
 // watermark nor the flushed offset exceeds the log end offset.
 
-import { basename, dirname } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { SparedSegment } from '../backlog-guard.ts';
 import { assert } from '../base/assert.ts';
@@ -14,6 +14,7 @@ import type {
 } from '../base/log-types.ts';
 import { type DirtyRange, PartitionTail } from '../cache/tail-cache.ts';
 import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
+import { COMPACTION_CHECKPOINT_FILE } from '../files/file-names.ts';
 import type { Manifest, RecoveryCheckpoint } from '../files/manifest.ts';
 import { emptyBatches } from '../format/empty-batch.ts';
 import { viewOf } from '../format/frame.ts';
@@ -76,6 +77,7 @@ export class PartitionLog implements FlusherHost {
   readonly #appender: LogAppender;
   readonly #metadata: LogMetadataFiles;
   readonly #retention: LogRetention;
+  #hadGapsAtOpen: Promise<boolean> | undefined;
   #compactedLog: CompactedLog | undefined;
   #highWatermark: number;
   #flushedOffset: number;
@@ -252,6 +254,26 @@ export class PartitionLog implements FlusherHost {
   /** Increases whenever compaction or a repair changes records. Starts at 0 when the log is opened. */
   get compactionCount(): number {
     return this.#context.segments.rewriteCount;
+  }
+
+  /** False if every offset is known to hold a record. It reads no records. @throws StorageError */
+  async mayBeSparse(): Promise<boolean> {
+    const { segments, indexBuilder } = this.#context;
+    if (this.config.compacts || segments.rewriteCount > 0) return true;
+    // The file outlasts a change of the cleanup policy. An erasure and a restore also write it.
+    this.#hadGapsAtOpen ??= this.#store.fileSystem
+      .stat(join(this.directory, COMPACTION_CHECKPOINT_FILE))
+      .then(
+        () => true,
+        (error: unknown) => errorCodeOf(error) !== 'ENOENT',
+      );
+    if (await this.#hadGapsAtOpen) return true;
+    await indexBuilder.loadTimes(segments.all);
+    return segments.all.some(
+      ({ hasTransactions, index, times, byteSize }) =>
+        hasTransactions ||
+        (byteSize > 0 && ((index ?? times) === undefined || (index ?? times)?.transactions !== undefined)),
+    );
   }
 
   get segmentCount(): number {

@@ -164,7 +164,7 @@ it('counts the records that were deleted during a pause, and those that it no lo
   await send('busy', 1000, () => ({ partition: 0 }));
   await site.api('topics/busy/records:delete-before', { partitions: [{ partition: 0, offset: 100 }] });
   await ui.click('Resume');
-  await ui.sees('1,140 received, 40 deleted before they were read; the latest 1,000 are listed');
+  await ui.sees('1,140 received, up to 40 deleted before they were read; the latest 1,000 are listed');
 });
 
 it('fits the tables into 1,280 pixels', async () => {

@@ -69,7 +69,7 @@ it('opens the job that keeps failing', async () => {
   await send('corrupt.png');
   await ui.sees('slow/0 offset 0 1 Waits for a retry');
   await ui.click('Delete queue');
-  await ui.sees('This forgets its backlog of 1 record');
+  await ui.sees('This forgets its backlog of up to 1 record');
   await ui.confirm('Cancel');
   await ui.click('slow/0 offset 0');
   await ui.sees('corrupt.png');
@@ -93,7 +93,7 @@ it('shows waiting dead letters, and dismisses only those that it confirmed', asy
   await site.api('topics', { topic: 'dlq.jobs', config: { 'errors.deadletterqueue.group.enable': 'true' } });
   const send = await failingQueue('jobs', { 'errors.deadletterqueue.topic.name': 'dlq.jobs' });
   await send('a');
-  await ui.sees('jobs/0 offset 0 2 Dead-lettered');
+  await ui.sees('jobs/0 offset 0 2 Send back', ui.card('Dead letters (1)'));
   await ui.click('Dismiss dead letters');
   await ui.sees('Forget 1 dead letter?');
   await send('b', 'c', 'd');
@@ -102,4 +102,16 @@ it('shows waiting dead letters, and dismisses only those that it confirmed', asy
   await ui.open('queues');
   await ui.sees('jobs 3 dead letters');
   expect(await command('status')).toContain('dead letters of failed jobs: 3');
+});
+
+it('pages through the dead letters, and sends a late one back', async () => {
+  const send = await failingQueue('many', { 'errors.deadletterqueue.topic.name': 'dlq.jobs' });
+  await send(...Array.from({ length: 55 }, String));
+  await expect.poll(() => site.api('queues/many')).toMatchObject({ deadLetters: 55 });
+  const card = ui.card('Dead letters (55)');
+  await ui.click('Next', card);
+  await expect.poll(() => card.locator('tbody tr').count()).toBe(5);
+  await ui.ask('Send back', card.locator('tbody tr').last());
+  await ui.click('Send back', ui.page.locator('dialog'));
+  await ui.sees('Sent 1 record back.');
 });

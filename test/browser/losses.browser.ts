@@ -49,7 +49,7 @@ it('dismisses only the dead letters that it showed', async () => {
   };
   await reject(1);
   await ui.ask('Dismiss');
-  await ui.sees('Stop reporting 1 dead letter?');
+  await ui.sees('Forget 1 dead letter? They stay in their topic, but can no longer be sent again.');
   await reject(2);
   await ui.confirm('Dismiss');
   expect((await site.api('sinks/hook/given-up')).items).toMatchObject([{ offset: 4 }]);

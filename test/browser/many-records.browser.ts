@@ -38,7 +38,7 @@ it('lists one page of topics, and finds any of them', async () => {
 
 it('finds the last records, those before a time, and a single old match', async () => {
   for (const [params, values] of [
-    [{ at: '2' }, ['{"n":999999}', '{"n":999998}']],
+    [{ at: '2' }, ['{"n":999999}', '{"n":999995}']],
     [{ at: '2', to: `${START_MS + 500_000}` }, ['{"n":499999}', '{"n":499998}']],
     [{ contains: ':7}' }, ['{"n":7}']],
   ] as const) {

@@ -39,7 +39,7 @@ export function testRecords(site: Site, ui: Dashboard): void {
   });
 
   it.each([
-    [{ Count: '3' }, ['1:100', '0:100', '1:99']],
+    [{ Count: '3' }, ['1:100', '1:99', '1:98']],
     [{ Partitions: '1', Seek: 'offset', Offset: '99' }, ['1:99', '1:100']],
     [{ Seek: 'time', Time: timeOf(200) }, ['0:100', '1:100']],
     [{ Key: 'series/1' }, ['1:0']],

@@ -91,7 +91,7 @@ describe('a sink', () => {
     node.clock.skip(8 * DAY_MS);
     await untilStart(node.hub, 100, 'other');
     await node.restart();
-    await untilListed(node.hub, /held for sink ..out..: 100,/);
+    await untilListed(node.hub, /held for sink ..out..: up to 100,/);
     endpoint.answer = () => 200;
     await eventually(() => expect(endpoint.values).toEqual(VALUES));
     await untilStart(node.hub, 100);
@@ -118,7 +118,7 @@ describe('a sink', () => {
     await publish(hub.broker.hub, 'other', VALUES);
     clock.skip(8 * DAY_MS);
     await untilStart(hub, 100, 'other');
-    await untilListed(hub, /held for sink ..out..: 100,/);
+    await untilListed(hub, /held for sink ..out..: up to 100,/);
   });
 
   test('holds nothing once it is removed', async () => {
@@ -140,7 +140,7 @@ describe('a bridge', () => {
     node.clock.skip(8 * DAY_MS);
     await untilStart(node.hub, 100, 'yard');
     await node.restart();
-    await untilListed(node.hub, /held for bridge ..up..: 100,/);
+    await untilListed(node.hub, /held for bridge ..up..: up to 100,/);
     const centre = await startNode();
     await node.restart(bridgeTo(centre.hub.mqttPort, 'out = ["plant/#", "yard/gate"]'));
     await reaches(node.hub, { sent: 100, dropped: 0 });
@@ -157,7 +157,7 @@ describe('a bridge', () => {
     await eventually(() => expect(logOf(node.hub, 'yard').highWatermark).toBe(100));
     node.clock.skip(8 * DAY_MS);
     await untilStart(node.hub, 100, 'yard');
-    await untilListed(node.hub, /held for bridge ..up..: 100,/);
+    await untilListed(node.hub, /held for bridge ..up..: up to 100,/);
   });
 
   test('that has lost messages is listed across a restart and a connection, until that is dismissed', async () => {
@@ -231,11 +231,11 @@ describe('when space is short', () => {
     const size = limit === 'the disk' ? '' : `[storage]\nretention_size = "${5.5 * RECORD_BYTES}B"\n`;
     const { hub, path } = await startNode(size + TOPICS + sinkToml('out', endpoint.url, '["a", "b"]'));
     await holdFour(hub);
-    await untilListed(hub, /held for sink ..out..: 4,/);
+    await untilListed(hub, /held for sink ..out..: up to 4,/);
     if (limit === 'the disk') limitDisk([path], 5.5);
     for (let count = 0; count < 3; count++) await publishOld(hub.broker.hub, 'fresh', 0, RECORD_BYTES);
-    await untilListed(hub, /had forwarded them: 2\./);
-    await untilListed(hub, /held for sink ..out..: 2,/);
+    await untilListed(hub, /had forwarded them: up to 2\./);
+    await untilListed(hub, /held for sink ..out..: up to 2,/);
     expect(['a', 'b', 'fresh'].map((topic) => logOf(hub, topic).logStartOffset)).toEqual([1, 1, 0]);
     const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
     expect(metrics).toContain('backlog_given_up_records_total{kind="sink",name="out"} 2\n');
@@ -252,13 +252,13 @@ describe('when space is short', () => {
       const out = 'out = ["a/#", "b/#"]';
       const node = await startNode(TOPICS + bridgeTo(1, out));
       await holdFour(node.hub);
-      await untilListed(node.hub, /held for bridge ..up..: 4,/);
+      await untilListed(node.hub, /held for bridge ..up..: up to 4,/);
       limitDisk([node.path], 2.5);
-      await untilListed(node.hub, /had forwarded them: 2\./);
+      await untilListed(node.hub, /had forwarded them: up to 2\./);
       node.clock.skip(8 * DAY_MS);
       await node.restart();
       const dismiss = async () => {
-        expect(await command(node.hub, 'status')).toContain('had forwarded them: 2.');
+        expect(await command(node.hub, 'status')).toContain('had forwarded them: up to 2.');
         expect(await command(node.hub, 'bridges dismiss up')).toBe('Lost messages dismissed: 2.\n');
         expect(await problemsOf(node.hub)).not.toMatch(/backlog-given-up|bridge-dropping|bridge-overtaken/);
       };
@@ -276,7 +276,7 @@ describe('when space is short', () => {
     const endpoint = await startTarget();
     const { hub, path } = await startNode(TOPICS + sinkToml('out', endpoint.url, '["a", "b"]'));
     await holdFour(hub);
-    await untilListed(hub, /held for sink ..out..: 4,/);
+    await untilListed(hub, /held for sink ..out..: up to 4,/);
     const giveUp = vi.spyOn(hub.broker.backlogs!, 'giveUp');
     const hasDeleted = new Promise((resolve) =>
       giveUp.mockImplementationOnce(async (shortage) => {
@@ -367,13 +367,13 @@ describe('when space is short', () => {
       const leaders = () => ['a', 'b'].map((topic) => cluster.leaderOf(topic));
       const short = cluster.nodes.find((node) => !leaders().includes(node))!;
       limitDisk([diskOf(short)], 3.5);
-      await untilListed(short, /had forwarded them: 1\./);
+      await untilListed(short, /had forwarded them: up to 1\./);
       await eventually(async () => expect(await spared()).toBe(3));
 
       await owner.stop();
       await cluster.settled();
       for (const node of cluster.nodes)
-        expect((await problemsOf(node)).match(/had forwarded them: 1\./g)).toHaveLength(1);
+        expect((await problemsOf(node)).match(/had forwarded them: up to 1\./g)).toHaveLength(1);
       endpoint.answer = () => 200;
       await eventually(() =>
         expect(endpoint.records.map(({ topic, offset }) => `${topic}${offset}`).sort()).toEqual([

@@ -31,7 +31,7 @@ test('jobs that expire are counted, and listed across a restart until they are d
   await leave();
   await hub.produce(jobs(99));
   await expire();
-  expect(await problems()).toContain('lost to retention or a limit: 100.');
+  expect(await problems()).toContain('lost to retention or a limit: up to 100.');
   await hub.restart();
   await hub.until({ lost: 100, backlog: 0 });
   expect(await problems()).toContain('queue-records-lost');
@@ -87,7 +87,7 @@ test('a cluster lists the loss on a coordinator without a replica, and after a f
     vi.waitFor(
       async () => {
         const problems = await (await fetch(`${leader.adminUrl}/api/v1/problems`)).text();
-        expect(problems.match(/or a limit: 100\./g)).toHaveLength(6);
+        expect(problems.match(/or a limit: up to 100\./g)).toHaveLength(6);
       },
       { timeout: 25_000, interval: 200 },
     );

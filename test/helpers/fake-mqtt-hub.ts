@@ -256,6 +256,10 @@ export class FakePartition implements Partition {
     return undefined;
   }
 
+  mayBeSparse(): never {
+    throw new Error('not implemented in FakeHub');
+  }
+
   previewStart(): never {
     throw new Error('not implemented in FakeHub');
   }

@@ -194,10 +194,13 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
           ? undefined
           : await target.groups.commitOffsets(groupId, offsets, resourceOwner(hub.access, request.principal));
       if (error !== undefined) throw groupError(error);
-      const counted = items.map((item, index) =>
-        request.body.count && item.before !== null && item.after !== null
-          ? { ...item, ...countSpan(hub, spanOf(partitions[index]!, item.before, item.after)) }
-          : item,
+      const counted = await mapConcurrently(
+        [...items.entries()],
+        LOOKUP_CONCURRENCY,
+        async ([index, item]) =>
+          request.body.count && item.before !== null && item.after !== null
+            ? { ...item, ...(await countSpan(hub, spanOf(partitions[index]!, item.before, item.after))) }
+            : item,
       );
       return { groupId, dryRun, partitions: counted };
     },

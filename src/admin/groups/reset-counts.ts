@@ -1,8 +1,10 @@
 // Counts the records that a reset would make its reader skip or receive again.
+
 import * as z from 'zod';
 import type { Hub, Partition, Span, SpanCount } from '../../../protocols/port/index.ts';
 import { lagFrom } from '../../../protocols/records/lag.ts';
 import { count } from '../http/schemas.ts';
+import { mayOvercount } from '../topics/record-counts.ts';
 
 export const countRequest = z.boolean().optional().meta({
   description: 'With true, the result counts the records that each partition skips or repeats.',
@@ -20,7 +22,7 @@ export function spanOf(partition: Partition, before: number, after: number): Spa
 }
 
 /** For a consumer group, which reads every record. */
-export function countSpan({ topics }: Hub, { partition, offset, endOffset }: Span): SpanCount {
-  const isCompacted = topics.get(partition.topic)?.config.cleanupPolicy.includes('compact') === true;
-  return { records: lagFrom(partition, offset, endOffset), isEstimate: isCompacted };
+export async function countSpan(hub: Hub, { partition, offset, endOffset }: Span): Promise<SpanCount> {
+  const records = lagFrom(partition, offset, endOffset);
+  return { records, isEstimate: records > 0 && (await mayOvercount(hub, [partition])) };
 }

@@ -2,6 +2,7 @@
 
 import * as z from 'zod';
 import type { Principal } from '../../../protocols/port/index.ts';
+import { upperBound } from '../bounds.ts';
 import { uncommittedRecordsSchema } from '../groups/lag.ts';
 import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -11,7 +12,8 @@ import type { ProcessControls } from '../http/process-controls.ts';
 import { largest } from '../http/ranking.ts';
 import { count, errorResponses, integerQuery, milliseconds, optionalQueueFields } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { topicItem } from '../topics/views.ts';
+import { mayOvercount, recordsBoundSchema } from '../topics/record-counts.ts';
+import { topicSize } from '../topics/views.ts';
 import { problemSchema } from './checks/problem.ts';
 import {
   type ByProtocol,
@@ -33,6 +35,7 @@ const overviewSchema = z
   .strictObject({
     topics: count.meta({ description: 'Excludes internal topics, as does `records`.' }),
     records: count,
+    recordsBound: recordsBoundSchema,
     logBytes: count.meta({ description: 'Size on disk.' }),
     uncompressedLogBytes: count,
     disk: z.strictObject({ totalBytes: z.number(), usableBytes: z.number() }).nullable(),
@@ -108,11 +111,14 @@ export function overviewRoutes(
       const disk = await hub.diskSpace();
       const isVisible = ({ topic }: { topic: string }) =>
         hub.access.allows(principal, 'describe', 'topic', topic);
-      const all = hub.topics.list().map((topic) => topicItem(topic, hub.topics));
-      const topics = all.filter((topic) => !topic.internal && isVisible(topic));
+      const all = hub.topics.list().map((topic) => ({ topic, ...topicSize(topic) }));
+      const topics = all.filter(({ topic }) => !topic.internal && isVisible({ topic: topic.name }));
+      const records = topics.reduce((sum, size) => sum + size.records, 0);
+      const partitions = topics.flatMap(({ topic }) => topic.partitions);
       return {
         topics: topics.length,
-        records: topics.reduce((sum, { records }) => sum + records, 0),
+        records,
+        recordsBound: upperBound(records, await mayOvercount(hub, partitions)),
         logBytes: all.reduce((sum, { bytes }) => sum + bytes, 0),
         uncompressedLogBytes: all.reduce((sum, { uncompressedBytes }) => sum + uncompressedBytes, 0),
         disk: disk ?? null,

@@ -72,6 +72,9 @@ export const recordSchema = z
       description:
         'The MQTT topic of any other record, if its header, its key or a mapping rule selects one.',
     }),
+    arrivedAtMs: milliseconds.optional().meta({
+      description: 'With `order=arrival`: when the hub received the record, if it has stored that.',
+    }),
     decodedKey: decodedSchema.optional(),
     decodedValue: decodedSchema.optional(),
   })

@@ -23,11 +23,12 @@ import { requireCurrentTopic, requirePartition, selectPartitions } from '../topi
 import { type RecordSelection, readRecordCursor } from './cursor.ts';
 import { decodedFieldCondition, fieldCondition } from './field-condition.ts';
 import { headerCondition, RecordFilter, type TopicCondition } from './filter.ts';
+import { isHeld } from './held.ts';
 import { encodingQueries } from './json.ts';
 import { type PositionSearch, resolveFilteredPosition } from './last-matches.ts';
 import { RecordMerge } from './merge.ts';
 import { requirePlainFilter } from './mqtt-topic.ts';
-import { recordLineSchema, recordLines } from './ndjson.ts';
+import { type RecordsEnd, recordLineSchema, recordLines } from './ndjson.ts';
 import { POSITION_FORMS, parseReadPosition, type ReadPosition, withUnixTime } from './position.ts';
 import { RequestReader } from './reader.ts';
 import { type ReadBudget, RecordSource } from './source.ts';
@@ -87,6 +88,12 @@ const recordsQuery = z.strictObject({
   countFrom: z.enum(['end', 'to']).optional().meta({
     description: 'The position from which a negative `from` counts back. Default: end.',
   }),
+  order: z.enum(['timestamp', 'arrival']).optional().meta({
+    description: 'How the partitions are merged. Default: timestamp.',
+  }),
+  topicId: z.string().max(64).optional().meta({
+    description: 'Gives `precondition_failed` if the topic was created again, with another ID.',
+  }),
   partition: partitionsQuery,
   limit: z
     .string()
@@ -119,13 +126,20 @@ export function recordRoutes(
   server.get('/api/v1/topics/:topic/records', {
     config: {
       role: 'user',
-      errorCodes: ['not_found', 'too_many_requests', 'quota_exceeded', 'storage', 'not_ready'],
+      errorCodes: [
+        'not_found',
+        'precondition_failed',
+        'too_many_requests',
+        'quota_exceeded',
+        'storage',
+        'not_ready',
+      ],
     },
     // HEAD would scan the log and discard the result.
     exposeHeadRoute: false,
     schema: {
       operationId: 'readRecords',
-      summary: 'Read records as NDJSON, merged across partitions by timestamp.',
+      summary: 'Read records as NDJSON, merged across partitions by timestamp or by arrival.',
       tags: ['records'],
       params: z.strictObject({ topic: topicParam }),
       querystring: recordsQuery,
@@ -160,16 +174,24 @@ export function recordRoutes(
         release();
       });
       const topic = await requireCurrentTopic(hub, request.params.topic, request.query.partition);
+      if (query.topicId !== undefined && query.topicId !== topic.topicId)
+        throw new AdminError('precondition_failed', `topic "${topic.name}" was deleted and created again`, {
+          field: 'topicId',
+        });
       const decoder = await openDecoder(target, request, topic.name, query);
       const filter = createRecordFilter(query, topic.name, target, decoder);
       const bounds = parseBounds(query, topic, hub.clock.now());
       const reader = new RequestReader(hub, limits, request, reply.raw);
       const search = { hub, filter, reader, upTo: isolationToVisibility(query) };
       const selection = await resolveSelection(topic, query, bounds, search);
-      const { spans, times, warning } = selection;
+      const { spans, times, warning, heldPartitions } = selection;
       const bytesMax = scanBudget(query, topic, spans.length);
       budget.bytesLeft = bytesMax;
-      const sources = await createSources(hub, topic, selection, { ...search, budget });
+      const sources = await createSources(hub, topic, selection, {
+        ...search,
+        budget,
+        byArrival: query.order === 'arrival',
+      });
       const merge = new RecordMerge(sources, budget, BUFFERED_BYTES_MAX);
       await merge.open();
       const lines = recordLines({
@@ -178,6 +200,8 @@ export function recordRoutes(
         topicId: topic.topicId,
         times,
         warning,
+        heldPartitions,
+        arrivals: hub.arrivals,
         merge,
         budget,
         bytesMax,
@@ -276,12 +300,23 @@ async function resolveSelection(
   query: RecordsQuery,
   { from, to }: { readonly from: ReadPosition; readonly to: ReadPosition },
   search: PositionSearch,
-): Promise<RecordSelection & { readonly warning?: string | undefined }> {
-  if (query.cursor !== undefined) return readRecordCursor(query.cursor, topic.topicId);
+): Promise<RecordSelection & Pick<RecordsEnd, 'warning' | 'heldPartitions'>> {
+  if (query.cursor !== undefined) {
+    const selection = readRecordCursor(query.cursor, topic.topicId);
+    const trimmed = selection.spans
+      .filter(
+        ({ partition, from, to }) => from < to && from < requirePartition(topic, partition).logStartOffset,
+      )
+      .map(({ partition }) => partition);
+    return { ...selection, warning: trimmedWarning(topic, trimmed) };
+  }
   const endOffsets = selectPartitions(topic, query.partition).map((partition) => ({
     partition,
     end: visibleEndOffset(partition, search.upTo),
   }));
+  const held = endOffsets
+    .filter(({ partition, end }) => isHeld(partition, search.upTo) && mayReachPast(to, end))
+    .map(({ partition }) => partition.partition);
   const trimmed: number[] = [];
   const spans = await mapConcurrently(endOffsets, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
     try {
@@ -302,7 +337,11 @@ async function resolveSelection(
     }
   });
   const warning = reversedWarning(from, to) ?? trimmedWarning(topic, trimmed);
-  return { spans, times: timeRangeOf(from, to), warning };
+  return { spans, times: timeRangeOf(from, to), warning, heldPartitions: held.length > 0 ? held : undefined };
+}
+
+function mayReachPast(to: ReadPosition, offset: number): boolean {
+  return to.kind === 'end' || to.kind === 'time' || (to.kind === 'offset' && to.count > offset);
 }
 
 function trimmedWarning({ name }: TopicView, partitions: readonly number[]): string | undefined {
@@ -331,6 +370,7 @@ function createSources(
     readonly upTo: Visibility;
     readonly filter: RecordFilter;
     readonly budget: ReadBudget;
+    readonly byArrival: boolean;
     readonly reader: RequestReader;
   },
 ): Promise<RecordSource[]> {

@@ -1,5 +1,5 @@
-// A k-way merge of partitions by timestamp, then partition number, that keeps offset order within each partition. To
-// bound memory, buffers needed last are evicted and re-read on demand.
+// A k-way merge of partitions by arrival stamp if the sources have one, then timestamp, then partition number. It keeps
+// offset order within each partition. To bound memory, buffers needed last are evicted and re-read on demand.
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { Heap } from '../../../storage/base/heap.ts';
 import type { ReadBudget, RecordSource } from './source.ts';
@@ -104,6 +104,7 @@ export class RecordMerge {
 }
 
 function isBefore(a: RecordSource, b: RecordSource): boolean {
+  if (a.arrivalStamp !== b.arrivalStamp) return a.arrivalStamp < b.arrivalStamp;
   if (a.timestampMs !== b.timestampMs) return a.timestampMs < b.timestampMs;
   return a.partition.partition < b.partition.partition;
 }

@@ -1,7 +1,7 @@
 // Streams records as NDJSON with backpressure. The last line holds totals, the next cursor and any error.
 
 import * as z from 'zod';
-import type { Mapping } from '../../../protocols/port/index.ts';
+import type { Hub, Mapping } from '../../../protocols/port/index.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Decoder } from '../decoding/decoding.ts';
 import type { HttpCounters } from '../http/counters.ts';
@@ -31,11 +31,16 @@ const endSchema = z
         .string()
         .optional()
         .meta({ description: 'With `scanBytes`: a `cursor` that reads the range of this request again.' }),
+      topicId: z.string().optional().meta({ description: 'With `scanBytes`: the ID of the topic.' }),
       next: z.string().nullable().meta({ description: 'The next `cursor`; null at the end of the range.' }),
       warning: z
         .string()
         .optional()
-        .meta({ description: 'In the first response, if the range begins before the log or is reversed.' }),
+        .meta({ description: 'If the range begins before the log or is reversed.' }),
+      heldPartitions: z.array(count).optional().meta({
+        description:
+          'In the first response: the partitions in which an open transaction holds later records back.',
+      }),
       error: z
         .strictObject({ code: z.string(), message: z.string() })
         .optional()
@@ -60,6 +65,9 @@ export interface RecordLinesOptions {
   readonly topicId: string;
   readonly times: TimeRange | undefined;
   readonly warning: string | undefined;
+  readonly heldPartitions: readonly number[] | undefined;
+  /** Adds `arrivedAtMs` to the records whose source has a stamp. */
+  readonly arrivals: Pick<Hub['arrivals'], 'timeOf'>;
   readonly merge: RecordMerge;
   readonly budget: ReadBudget;
   /** The initial scan budget. */
@@ -94,6 +102,7 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
       const decoding = decoder?.members(source.cursor, partition);
       const members =
         mqttTopicMember(options.mapping, source.cursor, options.topic, partition) +
+        (source.arrivalStamp > 0 ? `,"arrivedAtMs":${options.arrivals.timeOf(source.arrivalStamp)}` : '') +
         (decoding === undefined ? '' : await decoding);
       chunk += `${recordJson(source.cursor, topicJson, partition, options.encodings, members)}\n`;
       records++;
@@ -129,9 +138,11 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
     ...(requestedSpans && {
       ...scanProgress(requestedSpans, remainingSpans),
       range: cursorOf(requestedSpans),
+      topicId,
     }),
     next: remainingSpans.length === 0 ? null : cursorOf(remainingSpans),
     warning: options.warning,
+    heldPartitions: options.heldPartitions,
     ...(error === undefined ? {} : { error: { code: error.code, message: error.message } }),
   };
   options.onChunk(chunk.length);

@@ -35,8 +35,11 @@ export class RecordSource {
   readonly cursor: RecordCursor;
   /** The current record's timestamp, which stays valid after the buffer is released. */
   timestampMs = 0;
+  /** The current record's arrival stamp, if `byArrival` is set, and otherwise 0. It also stays valid. */
+  arrivalStamp = 0;
   state: 'searching' | 'record' | 'ended' = 'searching';
   readonly #upTo: Visibility;
+  readonly #byArrival: boolean;
   readonly #filter: RecordFilter;
   readonly #times: TimeRange | undefined;
   readonly #skipped: readonly OffsetRange[];
@@ -57,6 +60,7 @@ export class RecordSource {
     options: {
       readonly cursor: RecordCursor;
       readonly upTo: Visibility;
+      readonly byArrival?: boolean;
       readonly filter: RecordFilter;
       readonly times?: TimeRange | undefined;
       /** Offsets without a record in `times`, in order. */
@@ -71,6 +75,7 @@ export class RecordSource {
     this.end = span.to;
     this.cursor = options.cursor;
     this.#upTo = options.upTo;
+    this.#byArrival = options.byArrival ?? false;
     this.#filter = options.filter;
     this.#times = options.times;
     this.#skipped = options.skipped ?? [];
@@ -206,6 +211,7 @@ export class RecordSource {
         if (match === false) continue;
         this.offset = offset;
         this.timestampMs = cursor.timestampMs;
+        if (this.#byArrival) this.arrivalStamp = cursor.arrivalStamp;
         if (match === true) this.state = 'record';
         else this.#pendingMatch = match;
         return match === true;

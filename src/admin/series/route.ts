@@ -11,6 +11,7 @@ import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { errorResponses } from '../http/schemas.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
+import { isHeld } from '../records/held.ts';
 import { seriesCsv } from './csv.ts';
 import { findPrevious, type PreviousReadings, seriesKey } from './previous.ts';
 import { JSON_CONTENT_TYPE, type SeriesContext, SeriesRequest } from './request.ts';
@@ -96,6 +97,7 @@ export function seriesRoute(server: HttpServer, context: SeriesContext): void {
         notNumbers,
         previousFromMs: previous.fromMs,
         retention: await findRetention(context.target.hub, call, partitions, fromMs),
+        ...(partitions.some((partition) => isHeld(partition, 'lastStable')) && { isHeldBack: true as const }),
         isPartial: partial !== undefined,
         ...(partial && { partialReason: partial.reason, partialMessage: partial.message }),
       };

@@ -100,6 +100,10 @@ export const seriesResponse = z
       })
       .optional()
       .meta({ description: 'Present if the range starts before the retained records of a Kafka topic.' }),
+    isHeldBack: z
+      .literal(true)
+      .optional()
+      .meta({ description: 'Present if an open transaction holds later readings back.' }),
     isPartial: z.boolean(),
     partialReason: z.enum(PARTIAL_REASONS).optional(),
     partialMessage: z.string().optional(),

@@ -100,7 +100,7 @@ export function tailRoute(
     schema: {
       operationId: 'tailRecords',
       summary:
-        'Tail a topic as server-sent events: record, dropped, skipped, error, start, position and end.',
+        'Tail a topic as server-sent events: record, dropped, skipped, held, error, start, position and end.',
       tags: ['records'],
       params: z.strictObject({ topic: topicParam }),
       headers: lastEventId,

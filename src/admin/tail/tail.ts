@@ -1,5 +1,6 @@
 // Streams new records as server-sent events with bounded memory. When the rate limit is reached or the client is slow,
 // records are dropped and counted, or delayed if `overflow` is `wait`.
+
 import type { PassThrough } from 'node:stream';
 import type { ReadQuota } from '../../../protocols/access/read-quota.ts';
 import type {
@@ -17,6 +18,7 @@ import { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { Decoder } from '../decoding/decoding.ts';
 import type { HttpCounters } from '../http/counters.ts';
 import type { RecordFilter } from '../records/filter.ts';
+import { isHeld } from '../records/held.ts';
 import { IndexedSeek } from '../records/indexed-seek.ts';
 import { type RecordEncodings, recordJson } from '../records/json.ts';
 import { mqttTopicMember } from '../records/mqtt-topic.ts';
@@ -53,6 +55,8 @@ export interface TailOptions {
 const KEEPALIVE_INTERVAL_MS = 15_000;
 /** The interval for rechecking access and reporting dropped records. */
 const TICK_MS = 500;
+/** A transaction that opens during a tail is reported after this many ticks, because most end much sooner. */
+const HELD_TICKS = 10;
 /** The size of one partition read. It shrinks with the partition count, so that all reads take about READS_BYTES. */
 const READ_BYTES_MAX = 64 * 1024;
 const READS_BYTES = 16 * 1024 * 1024;
@@ -73,6 +77,8 @@ export class Tail {
   readonly #stopWatching: () => void;
   /** A small record can decode to megabytes, so only one partition at a time may decode and hold its output. */
   readonly #decoding = new Semaphore(1);
+  /** By partition: the offset at which an open transaction stops the tail, and for how many ticks it has done so. */
+  readonly #holds = new Map<number, { readonly offset: number; ticks: number }>();
   #droppedRecords = 0;
   #waitingBytes = 0;
   #timer: Timer | undefined;
@@ -92,6 +98,7 @@ export class Tail {
       'start',
       JSON.stringify({ topic: topic.name, topicId: topic.topicId, partitions: [...position.keys()] }),
     );
+    this.#reportHolds(HELD_TICKS);
     for (const partitionIndex of position.keys()) {
       const partition = topic.partitions[partitionIndex];
       if (partition !== undefined) this.#tailPartition(partition);
@@ -341,12 +348,29 @@ export class Tail {
       if (!this.#checkAccess()) return this.end('access was revoked');
       if (output.writableLength < BUFFERED_BYTES_MAX) {
         this.#write(this.#droppedEvent());
+        this.#reportHolds(1);
         const isIdle = hub.clock.monotonic() - this.#lastWriteAtMs >= KEEPALIVE_INTERVAL_MS;
         if (isIdle) this.#write(': still there\n\n');
       }
       this.reportHeld();
       this.#tick();
     });
+  }
+
+  /** Sends one `held` event for each transaction that lasts. */
+  #reportHolds(ticks: number): void {
+    const { hub, topic, position, visibility } = this.#options;
+    const partitions: number[] = [];
+    for (const partition of hub.topics.getById(topic.topicId)?.partitions ?? []) {
+      const { partition: index } = partition;
+      if (!position.has(index) || !isHeld(partition, visibility)) continue;
+      const offset = partition.lastStableOffset;
+      if (this.#holds.get(index)?.offset !== offset) this.#holds.set(index, { offset, ticks: 0 });
+      const hold = this.#holds.get(index)!;
+      hold.ticks += ticks;
+      if (hold.ticks === HELD_TICKS) partitions.push(index);
+    }
+    if (partitions.length > 0) this.#sendEvent('held', JSON.stringify({ partitions }));
   }
 
   #sendEvent(event: string, data: string): void {

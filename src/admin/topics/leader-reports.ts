@@ -9,6 +9,8 @@ export type LogSize = Pick<Partition, 'byteSize' | 'diskBytes' | 'segmentCount'>
 export interface LeaderReport extends LogSize, Pick<Partition, 'topicId' | 'partition' | 'logEndOffset'> {
   /** Includes the leader. */
   readonly lags: readonly { readonly nodeId: number; readonly lag: number }[];
+  /** Only in the report of another node. A 0.12.0 node omits it. */
+  readonly mayBeSparse?: boolean;
 }
 
 export interface LeaderReports {
@@ -38,10 +40,15 @@ export async function collectLeaderReports(
   };
 }
 
-export function localReports(hub: Hub, topicIds: readonly string[]): LeaderReport[] {
-  return topicIds
-    .flatMap((topicId) => hub.topics.getById(topicId)?.partitions ?? [])
-    .flatMap((partition) => localReport(hub, partition) ?? []);
+export function localReports(hub: Hub, topicIds: readonly string[]): Promise<LeaderReport[]> {
+  return Promise.all(
+    topicIds
+      .flatMap((topicId) => hub.topics.getById(topicId)?.partitions ?? [])
+      .flatMap((partition) => {
+        const report = localReport(hub, partition);
+        return report ? partition.mayBeSparse().then((mayBeSparse) => ({ ...report, mayBeSparse })) : [];
+      }),
+  );
 }
 
 function localReport({ cluster }: Hub, handle: Partition): LeaderReport | undefined {

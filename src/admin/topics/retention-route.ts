@@ -3,12 +3,15 @@
 import * as z from 'zod';
 import { lagFrom } from '../../../protocols/records/lag.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { upperBound } from '../bounds.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { booleanQuery, count, errorResponses, integerQuery, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireCurrentTopic } from './errors.ts';
+import { collectLeaderReports } from './leader-reports.ts';
+import { mayOvercount, recordsBoundSchema } from './record-counts.ts';
 
 const LOOKUP_CONCURRENCY = 32;
 
@@ -18,11 +21,12 @@ const previewSchema = z
     excessRecords: count.meta({
       description: 'Those that the next check would delete, which are in segments wholly beyond a limit.',
     }),
+    recordsBound: recordsBoundSchema,
   })
   .meta({
     id: 'RetentionPreview',
     description: 'The effect of retention limits on the stored records.',
-    examples: [{ records: 950, excessRecords: 700 }],
+    examples: [{ records: 950, excessRecords: 700, recordsBound: 'exact' }],
   });
 export type RetentionPreview = z.output<typeof previewSchema>;
 
@@ -45,7 +49,8 @@ export function retentionPreviewRoute(server: HttpServer, { hub }: AdminTarget):
     },
     handler: async ({ params, query: { ms, bytes, sparesBacklogs = false }, principal }) => {
       requireAccess(hub.access, principal, 'describe', 'topic', params.topic);
-      const { partitions } = await requireCurrentTopic(hub, params.topic);
+      const topic = await requireCurrentTopic(hub, params.topic);
+      const { partitions } = topic;
       const limits = {
         sparesBacklogs,
         ...(ms !== undefined && { retentionMs: ms }),
@@ -60,7 +65,8 @@ export function retentionPreviewRoute(server: HttpServer, { hub }: AdminTarget):
         totals.records += lagFrom(partition, 0);
         totals.excessRecords += lagFrom(partition, 0, Math.min(start, partition.highWatermark));
       });
-      return totals;
+      const isEstimate = await mayOvercount(hub, partitions, await collectLeaderReports(hub, [topic]));
+      return { ...totals, recordsBound: upperBound(totals.records, isEstimate) };
     },
   });
 }

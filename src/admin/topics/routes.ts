@@ -4,6 +4,7 @@ import * as z from 'zod';
 import { ownerOf } from '../../../protocols/access/owners.ts';
 import type { Hub, Principal, TopicConfigChange, TopicView } from '../../../protocols/port/index.ts';
 import { checkRejectsSetting } from '../../../protocols/writes/rejects-setting.ts';
+import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { requireAccess } from '../http/access.ts';
 import { confirmedQuery, requireConfirmed } from '../http/confirmed.ts';
 import { AdminError } from '../http/errors.ts';
@@ -22,7 +23,10 @@ import {
   topicItem,
   topicItemSchema,
   topicSchema,
+  topicSize,
 } from './views.ts';
+
+const LOOKUP_CONCURRENCY = 32;
 
 const configName = z.string().min(1).max(249);
 const configValue = z.union([z.string().max(32_767), z.number(), z.boolean()]);
@@ -89,7 +93,9 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
       const paging = sort === 'name' ? request.query : { ...request.query, limit: visibleTopics.length };
       const page = paginate(visibleTopics, ({ name }) => name, paging);
       const reports = await collectLeaderReports(hub, page.items);
-      const items = page.items.map((topic) => topicItem(topic, topics, reports));
+      const items = await mapConcurrently(page.items, LOOKUP_CONCURRENCY, (topic) =>
+        topicItem(topic, hub, reports),
+      );
       return {
         items: sort === 'name' ? items : largest(items, (item) => item[sort], nameQuery(request.query).limit),
         next: page.next,
@@ -201,7 +207,7 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
       const { topicId } = request.query;
       await requireConfirmed(request.query, async () => {
         await refreshView(hub, name);
-        return topicItem(requireTopic(topics, name), topics).records;
+        return topicSize(requireTopic(topics, name)).records;
       });
       if (topicId !== undefined && topicId !== requireTopic(topics, name).topicId)
         throw new AdminError('precondition_failed', `topic "${name}" has another ID`, { field: 'topicId' });

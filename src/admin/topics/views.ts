@@ -5,9 +5,11 @@ import * as z from 'zod';
 import type { Hub, Topics, TopicView } from '../../../protocols/port/index.ts';
 import { lagFrom } from '../../../protocols/records/lag.ts';
 import { DEFINITION_BY_NAME } from '../../config/definitions/topic-configs.ts';
+import { upperBound } from '../bounds.ts';
 import { unavailableNodesSchema } from '../http/nodes.ts';
 import { count } from '../http/schemas.ts';
 import { collectLeaderReports, type LeaderReports } from './leader-reports.ts';
+import { mayOvercount, recordsBoundSchema } from './record-counts.ts';
 
 export const topicItemSchema = z
   .strictObject({
@@ -24,6 +26,7 @@ export const topicItemSchema = z
       description:
         'The number of readable offsets. Exceeds the record count after compaction or transactions.',
     }),
+    recordsBound: recordsBoundSchema,
   })
   .meta({ id: 'TopicSummary', description: 'A topic and its size.' });
 
@@ -56,6 +59,7 @@ export const topicSchema = z
         uncompressedBytes: 81920,
         segments: 12,
         records: 950,
+        recordsBound: 'exact',
         config: [
           { name: 'retention.ms', value: '86400000', source: 'topic', default: '604800000', hasEffect: true },
         ],
@@ -67,7 +71,7 @@ export type TopicItem = z.output<typeof topicItemSchema>;
 export type TopicDetail = z.output<typeof topicSchema>;
 export type ConfigEntry = TopicDetail['config'][number];
 
-export function topicItem(topic: TopicView, topics: Topics, reports?: LeaderReports): TopicItem {
+export function topicSize(topic: TopicView, reports?: LeaderReports) {
   let bytes = 0;
   let uncompressedBytes = 0;
   let segments = 0;
@@ -79,17 +83,20 @@ export function topicItem(topic: TopicView, topics: Topics, reports?: LeaderRepo
     segments += size.segmentCount;
     records += lagFrom(partition, 0);
   }
+  return { bytes, uncompressedBytes, segments, records };
+}
+
+export async function topicItem(topic: TopicView, hub: Hub, reports: LeaderReports): Promise<TopicItem> {
+  const size = topicSize(topic, reports);
   return {
     topic: topic.name,
     topicId: topic.topicId,
     partitions: topic.partitions.length,
     internal: topic.internal,
-    declared: topics.declaredAt(topic.name) !== undefined,
+    declared: hub.topics.declaredAt(topic.name) !== undefined,
     cleanupPolicy: topic.config.cleanupPolicy,
-    bytes,
-    uncompressedBytes,
-    segments,
-    records,
+    ...size,
+    recordsBound: upperBound(size.records, await mayOvercount(hub, topic.partitions, reports)),
   };
 }
 
@@ -105,7 +112,7 @@ export async function topicDetail(topic: TopicView, hub: Hub): Promise<TopicDeta
     }),
   );
   const reports = await collectLeaderReports(hub, [topic]);
-  return { ...topicItem(topic, topics, reports), config, ...reports.coverage };
+  return { ...(await topicItem(topic, hub, reports)), config, ...reports.coverage };
 }
 
 /** Hashes the topic ID, partition count and config overrides. */

@@ -1,3 +1,4 @@
+import { upperBound } from '../../admin/bounds.ts';
 import type { GroupOffsets, GroupReset } from '../../admin/groups/offset-routes.ts';
 import type { GroupItem } from '../../admin/groups/routes.ts';
 import type { ConsumedPartition } from '../../admin/http/consumed-partition.ts';
@@ -13,7 +14,7 @@ import {
   print,
   printItems,
 } from '../subcommands.ts';
-import { type Cell, table } from '../terminal/table.ts';
+import { type Cell, countCell, table } from '../terminal/table.ts';
 import { partitionOption, type ResetOptions } from './reset-command.ts';
 
 const EXAMPLES = `
@@ -127,7 +128,11 @@ function uncommittedTable(
   return `\nThe total lag is at least ${total}. These partitions have no committed offset:\n`.concat(
     table(
       ['TOPIC', 'PARTITION', 'RECORDS'],
-      uncommittedPartitions.map(({ topic, partition, records }) => [topic, partition, records]),
+      uncommittedPartitions.map(({ topic, partition, records }) => [
+        topic,
+        partition,
+        countCell(records, upperBound(records)),
+      ]),
       columns,
     ),
   );

@@ -1,10 +1,10 @@
 // Reads the file of `schemas register` and `schemas check`, and finds the line that an error refers to.
 import { findNodeAtLocation, type Node, type ParseError, parseTree } from 'jsonc-parser';
 import { isNestedTooDeeply } from '../../features/schemas/formats/exact-json.ts';
+import { isKeyword, keywordWarnings } from '../../features/schemas/formats/json-keywords.ts';
 import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { readImportFile } from './import-file.ts';
-import { isKeyword, unknownKeywords } from './json-keywords.ts';
 import { lineAt, syntaxProblem, withoutComments } from './json-syntax.ts';
 
 /** The fields of a registration request. */
@@ -29,7 +29,6 @@ const TYPES_BY_EXTENSION: Readonly<Record<string, string>> = {
   proto: 'PROTOBUF',
 };
 const PROTOBUF_START = /^\s*(?:syntax|edition|package|import|option|message|enum)\s*[\w="']/;
-const WARNINGS_MAX = 10;
 
 /** @param type the value of `--type` */
 export async function readSchemaFile(io: CliIo, file: string, type: string | undefined): Promise<SchemaFile> {
@@ -112,13 +111,10 @@ class SchemaText {
   }
 
   #file(body: SchemaBody, root?: Node): SchemaFile {
-    const unknown = body.schemaType === 'JSON' ? [...unknownKeywords(root!)].slice(0, WARNINGS_MAX) : [];
+    const warnings = body.schemaType === 'JSON' ? keywordWarnings(root!) : [];
     return {
       body,
-      warnings: unknown.map(
-        ({ offset, value }) =>
-          `${this.#at(offset)}: ${JSON.stringify(value)} is not a JSON Schema keyword, so it checks nothing.`,
-      ),
+      warnings: warnings.map(({ offset, message }) => `${this.#at(offset)}: ${message}`),
       locate: (message) => {
         const node = root && nodeNamedBy(message, root);
         return `${node === undefined ? this.#name : this.#at(node.offset)}: ${message}`;

@@ -154,7 +154,7 @@ function render(response: SeriesResponse, format: Format, io: CliIo, timeZone = 
 
 /** A partial result fails the command, so that a script does not mistake it for a complete export. */
 function report(
-  { series, notNumbers, retention, partialMessage }: SeriesResponse,
+  { series, notNumbers, retention, isHeldBack, partialMessage }: SeriesResponse,
   { field }: SeriesOptions,
   io: CliIo,
 ): void {
@@ -171,6 +171,8 @@ function report(
     );
   else if (series.length === 0 && partialMessage === undefined)
     io.err('No messages in this range. To search all of the log, use --from earliest.\n');
+  if (isHeldBack)
+    io.err('An open transaction holds later readings back. To find it, run `polylog transactions list`.\n');
   if (retention !== undefined) {
     const { startMs, suggestedDays, kafkaTopic = 'TOPIC' } = retention;
     io.err(`Retention keeps no readings before ${csvTime(startMs).slice(0, 19)} UTC.\n`);

@@ -172,9 +172,12 @@ export function addSinkCommands(cli: CommandLine): void {
       }),
     );
 
-  addAdminCommand(sinks, 'dismiss', 'forget the given-up, lost and dead-lettered records of a sink', [
-    'sinks dismiss warehouse',
-  ])
+  addAdminCommand(
+    sinks,
+    'dismiss',
+    "forget a sink's given-up, lost and dead-lettered records, which then cannot be sent again",
+    ['sinks dismiss warehouse'],
+  )
     .argument('<sink>')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, sink: string) => {

@@ -1,3 +1,4 @@
+import { BOUND_WORDS } from '../../admin/bounds.ts';
 import type { Page } from '../../admin/http/paging.ts';
 import type { Problem } from '../../admin/monitoring/checks/problem.ts';
 import type { Overview } from '../../admin/monitoring/overview-routes.ts';
@@ -47,6 +48,7 @@ export function addStatusCommand(cli: CommandLine): void {
 function totalLines({
   topics,
   records,
+  recordsBound = 'exact',
   logBytes,
   disk,
   flushedBytesPerDay,
@@ -55,7 +57,7 @@ function totalLines({
   return [
     `Clients: ${connections.kafka} Kafka, ${connections.mqtt} MQTT`,
     `Topics:  ${topics}`,
-    `Records: ${records}`,
+    `Records: ${BOUND_WORDS[recordsBound]}${records}`,
     `Disk:    ${formatByteCount(logBytes)} used${disk ? `, ${formatByteCount(disk.usableBytes)} free` : ''}`,
     ...(flushedBytesPerDay === undefined ? [] : [`Writes:  ${describeWrites(flushedBytesPerDay)}`]),
   ];

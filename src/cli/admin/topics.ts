@@ -22,7 +22,7 @@ import {
   queryString,
 } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
-import { table } from '../terminal/table.ts';
+import { countCell, table } from '../terminal/table.ts';
 
 const EXAMPLES = `
 Examples:
@@ -273,9 +273,16 @@ const topicPath = (topic: string): string => `/api/v1/topics/${encodeURIComponen
 const HEADINGS = ['TOPIC', 'PARTITIONS', 'RECORDS', 'SIZE', 'POLICY', 'MANAGED BY'];
 
 function topicCells(item: TopicItem) {
-  const { topic, partitions, records, bytes, cleanupPolicy, internal, declared } = item;
+  const { topic, partitions, records, recordsBound, bytes, cleanupPolicy, internal, declared } = item;
   const managedBy = internal ? 'hub' : declared ? 'config file' : null;
-  return [topic, partitions, records, formatByteCount(bytes), cleanupPolicy, managedBy];
+  return [
+    topic,
+    partitions,
+    countCell(records, recordsBound),
+    formatByteCount(bytes),
+    cleanupPolicy,
+    managedBy,
+  ];
 }
 
 function formatTopic(topic: TopicDetail, columns?: number): string {

@@ -215,6 +215,7 @@ export class Consumer {
         throw new CommandError('the response was truncated');
       }
       if (end.warning !== undefined) this.#io.err(`warning: ${end.warning}.\n`);
+      if (end.heldPartitions !== undefined) this.#io.err(heldWarning(topic, end.heldPartitions));
       if (end.error !== undefined) throw new CommandError(end.error.message);
       cursor = end.next ?? undefined;
     } while (cursor !== undefined && this.#remainingRecords > 0);
@@ -249,6 +250,7 @@ export class Consumer {
           const remaining = --this.#remainingRecords;
           if (remaining < 0 || !(await this.#print(this.#formatLines([data]))) || remaining === 0) return;
         } else if (event === 'end') throw new CommandError(`${event}: ${data}`);
+        else if (event === 'held') this.#io.err(heldWarning(topic, JSON.parse(data).partitions));
         else if (event !== 'start' && event !== 'position') this.#io.err(`${event}: ${data}\n`);
       }
     }
@@ -282,6 +284,11 @@ export class Consumer {
 }
 
 export const topicPath = (topic: string): string => `/api/v1/topics/${encodeURIComponent(topic)}`;
+
+function heldWarning(topic: string, [first, ...others]: readonly number[]): string {
+  const more = others.length > 0 ? ` and ${others.length} more` : '';
+  return `warning: an open transaction holds later records back in partition ${topic}-${first}${more}. Run "polylog transactions list" to find it.\n`;
+}
 
 /** Parses the last line of a response, which holds the continuation cursor. */
 function parseTrailer(text: string): RecordsEnd | undefined {

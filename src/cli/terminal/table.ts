@@ -1,9 +1,15 @@
+import type { Bound } from '../../admin/bounds.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
 
 export type Cell = string | number | null;
 
+const BOUND_SIGNS: Readonly<Record<Bound, string>> = { exact: '', 'at-most': '<=', 'at-least': '>=' };
 const COLUMN_GAP = '  ';
 const COLUMN_WIDTH_MIN = 8;
+
+export function countCell(count: number, bound: Bound = 'exact'): Cell {
+  return `${BOUND_SIGNS[bound]}${count}`;
+}
 
 /** Formats aligned columns, truncating cells to fit a terminal of `columnsMax` characters. Shows null as `-`. */
 export function table(

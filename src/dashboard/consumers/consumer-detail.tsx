@@ -127,8 +127,8 @@ function countState({ protocol, partitions, queued, lag }: Detail): number {
 
 function describeState(detail: Detail): string {
   if (detail.protocol === 'kafka') return plural(countState(detail), 'committed offset');
-  const queued = plural(countState(detail), 'undelivered message');
-  return `subscriptions and ${detail.queuedIsEstimate ? 'up to ' : ''}${queued}`;
+  const bound = detail.queuedIsEstimate ? 'at-most' : 'exact';
+  return `subscriptions and ${plural(countState(detail), 'undelivered message', bound)}`;
 }
 
 function uncommittedNote({ uncommittedRecords }: Detail): string {

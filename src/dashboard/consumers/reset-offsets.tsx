@@ -1,3 +1,4 @@
+import { upperBound } from '../../admin/bounds.ts';
 import type { GroupReset, OffsetChange } from '../../admin/groups/offset-routes.ts';
 import type { Commit } from '../api/changes.ts';
 import { path, query } from '../api/client.ts';
@@ -98,7 +99,14 @@ function summarize(changes: readonly OffsetChange[]): string {
       ({ before, after }) => before !== null && after !== null && sign * (after - before) > 0,
     );
     const count = moves.reduce((sum, { records }) => sum + records!, 0);
-    return `${moves.some(({ isEstimate }) => isEstimate) ? 'up to ' : ''}${plural(count, 'record')}`;
+    return plural(
+      count,
+      'record',
+      upperBound(
+        count,
+        moves.some(({ isEstimate }) => isEstimate),
+      ),
+    );
   }
   const fresh = changes.filter(({ before, after }) => before === null && after !== null).length;
   const unchanged = changes.filter(({ after }) => after === null).length;

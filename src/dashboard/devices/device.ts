@@ -34,7 +34,7 @@ export const WARNINGS: Readonly<Record<Warning, { label: string; advice: string 
 export const getDevice = (clientId: string) => get<DeviceDetail>(path`mqtt/devices/${clientId}`);
 
 export function formatWaiting({ queued, queuedIsEstimate }: DeviceItem): string {
-  return `${queuedIsEstimate ? 'up to ' : ''}${plural(queued, 'waiting message')}`;
+  return plural(queued, 'waiting message', queuedIsEstimate ? 'at-most' : 'exact');
 }
 
 const REASONS: Readonly<Record<string, string>> = {

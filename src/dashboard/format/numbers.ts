@@ -1,11 +1,13 @@
+import { BOUND_WORDS, type Bound } from '../../admin/bounds.ts';
 import type { ConsumerItem } from '../../admin/monitoring/consumer-routes.ts';
 
 const EXACT = new Intl.NumberFormat('en-US');
 const COMPACT = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 });
+const BOUND_SIGNS: Readonly<Record<Bound, string>> = { exact: '', 'at-most': '≤ ', 'at-least': '≥ ' };
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
 
-export function formatCount(count: number | null | undefined): string {
-  return count === null || count === undefined ? '–' : EXACT.format(count);
+export function formatCount(count: number | null | undefined, bound: Bound = 'exact'): string {
+  return count === null || count === undefined ? '–' : BOUND_SIGNS[bound] + EXACT.format(count);
 }
 
 export function formatCompact(value: number): string {
@@ -19,11 +21,11 @@ export function formatReading(value: number): string {
 
 /** Marks an estimate, which is an upper bound. */
 export function formatQueued(queue: Pick<ConsumerItem, 'queued' | 'queuedIsEstimate'>): string {
-  return `${queue.queuedIsEstimate ? '≤ ' : ''}${formatCount(queue.queued)}`;
+  return formatCount(queue.queued, queue.queuedIsEstimate ? 'at-most' : 'exact');
 }
 
-export function plural(count: number, noun: string): string {
-  return `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
+export function plural(count: number, noun: string, bound: Bound = 'exact'): string {
+  return `${BOUND_WORDS[bound]}${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
 }
 
 export function formatBytes(bytes: number): string {

@@ -10,7 +10,7 @@ export type Series = Omit<SeriesResponse['series'][number], 'notNumbers'>;
 
 export const lastValueOf = ({ points, previous }: Series): number => points.at(-1)?.last ?? previous!.value;
 
-type Limits = Pick<SeriesResponse, 'retention' | 'previousFromMs'>;
+type Limits = Pick<SeriesResponse, 'retention' | 'previousFromMs' | 'isHeldBack'>;
 
 /** A query that has reached the hub's time limit continues from the hub's cache when it is repeated. */
 const ATTEMPTS_MAX = 10;
@@ -112,6 +112,7 @@ function withOlderPart(plot: Plot, part: SeriesResponse): Plot {
   return {
     ...plot,
     retention: part.retention,
+    isHeldBack: plot.isHeldBack ?? part.isHeldBack,
     previousFromMs: part.previousFromMs,
     series: [...merged.values()].sort((a, b) => a.topic.localeCompare(b.topic, 'en', { numeric: true })),
     notNumbers: plot.notNumbers + part.notNumbers,

@@ -1,10 +1,12 @@
 // A loading or finished plot, with its status, chart, table and export.
+
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import { CSV_CONTENT_TYPE } from '../../admin/csv.ts';
 import { seriesCsv } from '../../admin/series/csv.ts';
 import { reloadAll, revision } from '../api/client.ts';
 import { formatTime, plural, shorten } from '../format/numbers.ts';
 import { BROWSER_ZONE } from '../format/times.ts';
+import { HeldNotice } from '../records/held-notice.tsx';
 import { LINES_MAX, rankOf } from '../records/measurements.ts';
 import { linkWith, navigate, setParams, useParams } from '../state/route.ts';
 import { useStore } from '../state/store.ts';
@@ -102,6 +104,7 @@ export function PlotResults({ query }: { query: PlotQuery }) {
           {!failure && <Button onClick={reloadAll}>Retry</Button>}
         </div>
       )}
+      {plot.isHeldBack && <HeldNotice />}
       {retention && (
         <div class="notice">
           <p>

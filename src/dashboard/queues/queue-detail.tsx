@@ -1,4 +1,10 @@
-import type { QueueDetail as Queue, QueueGivenUp, QueueItem } from '../../admin/queues/schemas.ts';
+import { upperBound } from '../../admin/bounds.ts';
+import type {
+  QueueDetail as Queue,
+  QueueDeadLetter,
+  QueueGivenUp,
+  QueueItem,
+} from '../../admin/queues/schemas.ts';
 import type { Commit } from '../api/changes.ts';
 import { get, path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
@@ -49,15 +55,22 @@ const RECORD_COLUMN: Column<Position> = {
   cell: (record) => <RecordLink record={record} />,
 };
 
-const failedColumns = (queue: string): Column<FailedRecord>[] => [
+const ATTEMPTS_COLUMN: Column<QueueDeadLetter> = {
+  title: 'Failed attempts',
+  class: 'number',
+  cell: ({ attempts }) => attempts,
+};
+
+const FAILED_COLUMNS: Column<FailedRecord>[] = [
   RECORD_COLUMN,
-  { title: 'Failed attempts', class: 'number', cell: ({ attempts }) => attempts },
+  ATTEMPTS_COLUMN,
   { title: 'State', cell: ({ state }) => FAILED_STATES[state] },
-  {
-    title: '',
-    class: 'actions',
-    cell: (record) => record.state === 'dead-lettered' && <SendOneBack queue={queue} record={record} />,
-  },
+];
+
+const deadLetterColumns = (queue: string): Column<QueueDeadLetter>[] => [
+  RECORD_COLUMN,
+  ATTEMPTS_COLUMN,
+  { title: '', class: 'actions', cell: (record) => <SendOneBack queue={queue} record={record} /> },
 ];
 
 const givenUpColumns = (queue: string): Column<QueueGivenUp>[] => [
@@ -81,7 +94,7 @@ export function QueueBadge({ problem, deadLetters = 0, givenUp, lost = 0, waitin
   if (problem !== null) return <Badge tone="bad">failing</Badge>;
   if (deadLetters > 0) return <Badge tone="warning">{plural(deadLetters, 'dead letter')}</Badge>;
   if (givenUp > 0) return <Badge tone="warning">{formatCount(givenUp)} given up</Badge>;
-  if (lost > 0) return <Badge tone="warning">{formatCount(lost)} lost</Badge>;
+  if (lost > 0) return <Badge tone="warning">{formatCount(lost, 'at-most')} lost</Badge>;
   return waiting > 0 ? <Badge tone="warning">retrying</Badge> : null;
 }
 
@@ -109,7 +122,7 @@ export function QueueDetail({ name }: { name: string }) {
         )}
         {(deadLetterTopic || givenUp > 0) && <SendBack queue={resource.data!} />}
       </PageHeader>
-      {lost > 0 && <p>Lost to retention or a limit: {plural(lost, 'unfinished record')}.</p>}
+      {lost > 0 && <p>Lost to retention or a limit: {plural(lost, 'unfinished record', 'at-most')}.</p>}
       <Loaded resource={resource}>{(queue) => <QueueState {...queue} />}</Loaded>
     </>
   );
@@ -130,7 +143,7 @@ function DeleteQueue({ name }: { name: string }) {
       {({ backlog, givenUp, deadLetters }: Queue) => (
         <p>
           Delete <b>{name}</b> with its progress, filter and settings? This forgets its backlog of{' '}
-          <b>{plural(backlog, 'record')}</b>, {plural(givenUp, 'given-up record')} and{' '}
+          <b>{plural(backlog, 'record', upperBound(backlog))}</b>, {plural(givenUp, 'given-up record')} and{' '}
           {plural(deadLetters, 'dead letter')}. Its topics keep their records.
         </p>
       )}
@@ -149,6 +162,7 @@ function QueueState(queue: Queue) {
     countsSinceMs,
     oldestTimestampMs,
   } = queue;
+  const unfinished = failedRecords.filter(({ state }) => state !== 'dead-lettered');
   return (
     <>
       {problem !== null && (
@@ -185,16 +199,18 @@ function QueueState(queue: Queue) {
           note={`${queue.kafkaMembers} Kafka, ${queue.mqttMembers} MQTT`}
         />
       </div>
-      {failedRecords.length > 0 && (
-        <Card
-          title="Failed records"
-          actions={<span class="muted">At most 20 unfinished and 20 dead-lettered ones</span>}
-        >
-          <Table
-            rows={failedRecords}
-            columns={failedColumns(queue.name)}
-            keyOf={(record) => `${nameOf(record)} ${record.state}`}
-            empty={null}
+      {unfinished.length > 0 && (
+        <Card title="Failed records" actions={<span class="muted">Up to 20, with the most attempts</span>}>
+          <Table rows={unfinished} columns={FAILED_COLUMNS} keyOf={nameOf} empty={null} />
+        </Card>
+      )}
+      {deadLetters > 0 && (
+        <Card title={`Dead letters (${formatCount(deadLetters)})`}>
+          <PagedTable
+            url={path`queues/${queue.name}/dead-letters`}
+            columns={deadLetterColumns(queue.name)}
+            keyOf={nameOf}
+            empty={<Empty title="Their records are no longer in their topics" />}
           />
         </Card>
       )}
@@ -219,7 +235,7 @@ function QueueState(queue: Queue) {
             ['Dead letters', formatCount(counts.deadLettered)],
             ['Discarded', formatCount(counts.discarded)],
             ['Given up and forgotten', formatCount(counts.forgotten)],
-            ['Lost to retention', formatCount(counts.removed)],
+            ['Lost to retention', formatCount(counts.removed, upperBound(counts.removed))],
             ['Dead-letter topic', topic === null ? 'None' : <a href={link('records', { topic })}>{topic}</a>],
             ['MQTT filter', queue.filter ?? undefined],
           ]}

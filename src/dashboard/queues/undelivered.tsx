@@ -42,7 +42,7 @@ interface Dismissal {
 }
 
 export const lostRecords = (lost: number): Dismissal => ({
-  text: `Stop reporting the loss of ${plural(lost, 'record')}?`,
+  text: `Stop reporting the loss of ${plural(lost, 'record', 'at-most')}?`,
   lost,
 });
 

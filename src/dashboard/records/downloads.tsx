@@ -12,24 +12,30 @@ export function Downloads({
   query,
   listed,
   range,
+  topicId,
 }: {
   query: RecordQuery;
   listed: readonly LogRecord[];
   range: string | undefined;
+  topicId: string | undefined;
 }) {
   const [scope, setScope] = useState<keyof typeof SCOPES>('all');
   const [running, setRunning] = useState<AbortController>();
   const [progress, setProgress] = useState<DownloadProgress>();
   const [error, setError] = useState<Error>();
+  const [warning, setWarning] = useState<string>();
   useEffect(() => () => running?.abort(), [running]);
   async function start(format: DownloadFormat) {
     const abort = new AbortController();
     setRunning(abort);
     setError(undefined);
+    setWarning(undefined);
     setProgress({ records: 0, bytes: 0 });
     try {
-      const selection = scope === 'all' && range !== undefined ? range : listed;
-      await download(query, { format, selection, signal: abort.signal, onProgress: setProgress });
+      const selection = { topicId, listed, range: scope === 'all' ? range : undefined };
+      setWarning(
+        await download(query, { format, ...selection, signal: abort.signal, onProgress: setProgress }),
+      );
     } catch (thrown) {
       setProgress(undefined);
       if (!abort.signal.aborted) setError(thrown as Error);
@@ -62,6 +68,11 @@ export function Downloads({
         {running && <progress aria-label="Download progress" value={progress?.share ?? 0} />}
         {running && <Button onClick={() => running.abort()}>Cancel download</Button>}
       </div>
+      {warning && (
+        <div class="notice warning" role="alert">
+          {warning}
+        </div>
+      )}
       {error && <Failure error={error} />}
     </>
   );

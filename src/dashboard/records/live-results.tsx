@@ -3,6 +3,7 @@ import { formatCount } from '../format/numbers.ts';
 import { Button } from '../ui/controls.tsx';
 import { Badge } from '../ui/layout.tsx';
 import { Empty, Failure } from '../ui/states.tsx';
+import { HeldNotice } from './held-notice.tsx';
 import type { RecordQuery } from './query.ts';
 import { RecordList } from './record-list.tsx';
 import { Tail } from './tail.ts';
@@ -35,7 +36,9 @@ export function LiveResults({ query, valueBytesMax }: { query: RecordQuery; valu
           The topic was deleted and created again. The list has the records of the new topic.
         </div>
       )}
+      {tail.isHeldBack && <HeldNotice />}
       <RecordList
+        topicId={tail.topicId}
         query={query}
         records={records}
         empty={<Empty title="Waiting for records">New records appear here as they arrive.</Empty>}
@@ -45,7 +48,7 @@ export function LiveResults({ query, valueBytesMax }: { query: RecordQuery; valu
         <span class="muted">
           {formatCount(tail.received)} received
           {tail.dropped > 0 && `, ${formatCount(tail.dropped)} skipped by the rate limit`}
-          {tail.deleted > 0 && `, ${formatCount(tail.deleted)} deleted before they were read`}
+          {tail.deleted > 0 && `, up to ${formatCount(tail.deleted)} deleted before they were read`}
           {tail.hasLatest &&
             tail.received + tail.dropped > records.length &&
             `; the latest ${formatCount(records.length)} are listed`}

@@ -23,12 +23,14 @@ export function RecordList({
   query,
   records,
   range,
+  topicId,
   empty,
   children,
 }: {
   query: RecordQuery;
   records: readonly LogRecord[];
   range?: string | undefined;
+  topicId: string | undefined;
   empty: ComponentChildren;
   children: ComponentChildren;
 }) {
@@ -52,7 +54,7 @@ export function RecordList({
           />
         </div>
       </header>
-      <Downloads query={query} listed={records} range={range} />
+      <Downloads query={query} listed={records} range={range} topicId={topicId} />
       {params.plot && <RecordPlot records={records} view={view} />}
       <Table<LogRecord>
         rows={records}

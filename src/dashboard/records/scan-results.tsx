@@ -6,6 +6,7 @@ import { Button } from '../ui/controls.tsx';
 import { toSentence } from '../ui/errors.ts';
 import { Pager, usePaging } from '../ui/paged-table.tsx';
 import { Empty, Failure, Loading } from '../ui/states.tsx';
+import { HeldNotice } from './held-notice.tsx';
 import { hasFilter, type RecordQuery } from './query.ts';
 import { RecordList } from './record-list.tsx';
 import { EMPTY_SCAN, scanRecords } from './scan.ts';
@@ -39,11 +40,18 @@ function useScan(query: RecordQuery, cursor: string | undefined, valueBytesMax: 
 
 export function ScanResults({ query, valueBytesMax }: { query: RecordQuery; valueBytesMax: number }) {
   const paging = usePaging(query.topic);
-  const { records, scannedOffsets, remainingOffsets, next, range, warning, outcome, stop } = useScan(
-    query,
-    paging.cursors.at(-1),
-    valueBytesMax,
-  );
+  const {
+    records,
+    scannedOffsets,
+    remainingOffsets,
+    next,
+    range,
+    warning,
+    heldPartitions,
+    topicId,
+    outcome,
+    stop,
+  } = useScan(query, paging.cursors.at(-1), valueBytesMax);
   const total = scannedOffsets + remainingOffsets;
   const isRunning = outcome === 'running';
   const empty = hasFilter(query) ? (
@@ -55,8 +63,15 @@ export function ScanResults({ query, valueBytesMax }: { query: RecordQuery; valu
     <>
       {outcome instanceof Error && <Failure error={outcome} onRetry={reloadAll} />}
       {warning && <div class="notice">{toSentence(warning)}</div>}
+      {heldPartitions && <HeldNotice />}
       {(records.length > 0 || !(outcome instanceof Error)) && (
-        <RecordList query={query} records={records} range={range} empty={isRunning ? <Loading /> : empty}>
+        <RecordList
+          query={query}
+          records={records}
+          range={range}
+          topicId={topicId}
+          empty={isRunning ? <Loading /> : empty}
+        >
           <strong>
             {plural(records.length, 'record')}
             {(next || paging.cursors.length > 0) && !isRunning && ' on this page'}

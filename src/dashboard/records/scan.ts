@@ -6,7 +6,7 @@ import { get, path, request, splitBody } from '../api/client.ts';
 import type { LogRecord } from '../api/types.ts';
 import { formatCount } from '../format/numbers.ts';
 import { type Query, withQuery } from '../state/route.ts';
-import { AT_DEFAULTS, boundsOf, queryUrl, type RecordQuery } from './query.ts';
+import { AT_DEFAULTS, boundsOf, QUERY_DEFAULTS, queryUrl, type RecordQuery } from './query.ts';
 
 const PAGE_RECORDS = 200;
 const LAST_RECORDS_MAX = 10_000;
@@ -19,7 +19,11 @@ const DATE_MS_MAX = Date.UTC(9999, 0);
 /** The trailer of a request with `scanBytes`, which always has both counts and the range. */
 type End = RecordsEnd & { scannedOffsets: number; remainingOffsets: number; range: string };
 
-export interface Scan extends Pick<End, 'scannedOffsets' | 'remainingOffsets' | 'next' | 'warning'> {
+export interface Scan
+  extends Pick<
+    End,
+    'scannedOffsets' | 'remainingOffsets' | 'next' | 'warning' | 'heldPartitions' | 'topicId'
+  > {
   records: LogRecord[];
   /** A cursor for the offsets and times that the search covers. "Last N" has none, because all of it is listed. */
   range?: string | undefined;
@@ -64,8 +68,9 @@ export function scanRecords(query: RecordQuery, extra: Query, signal: AbortSigna
 }
 
 /**
- * The log is read forwards, so the search widens a window of offsets. A busy partition's window covers less time than a
- * quiet one's, so `count` matches are not enough: each window must hold that many, or reach back to the oldest of them.
+ * Finds the last matches to arrive or, with an end time, the last ones dated before it. The log is read forwards, so the
+ * search widens a window of offsets. A busy partition's window covers less time than a quiet one's, so `count` matches are
+ * not enough: each window must hold that many, or reach back to the oldest of them.
  */
 async function* scanLast(
   query: RecordQuery,
@@ -73,17 +78,18 @@ async function* scanLast(
   count: number,
   signal: AbortSignal,
 ): AsyncGenerator<Scan> {
+  const order = extra['to'] === undefined ? 'arrival' : 'timestamp';
   for (let window = count; ; window *= WIDENING_FACTOR) {
     const matches = new Map<number, number>();
     const onRecord = ({ partition }: LogRecord) => matches.set(partition, (matches.get(partition) ?? 0) + 1);
-    const range = { ...extra, from: -window, countFrom: 'to' };
+    const range = { ...extra, from: -window, countFrom: 'to', order };
     let scan = EMPTY_SCAN;
     for await (scan of scanRange(query, range, { keep: 'last', count, onRecord }, signal)) {
       yield { ...scan, records: scan.records.toReversed(), next: null, range: undefined };
     }
-    const oldestMs = Math.min(DATE_MS_MAX, ...scan.records.map(({ timestampMs }) => timestampMs));
-    const oldest =
-      scan.records.length < count || oldestMs < 0 ? 'earliest' : new Date(oldestMs).toISOString();
+    const oldestMs =
+      scan.records.length < count ? -1 : Math.min(DATE_MS_MAX, ...scan.records.map(orderTimeOf));
+    const oldest = order === 'arrival' || oldestMs < 0 ? 'earliest' : new Date(oldestMs).toISOString();
     const { partitions } = await get<TopicOffsets>(
       withQuery(path`topics/${query.topic}/offsets`, {
         at: `${oldest},${extra['to'] ?? 'latest'}`,
@@ -95,9 +101,29 @@ async function* scanLast(
     const isSettled = ({ partition, lastStable, at: [oldestMatch, end] }: PartitionOffsets) =>
       (matches.get(partition) ?? 0) >= count ||
       Math.min(end!.offset, lastStable) - window <= oldestMatch!.offset;
-    if (scan.scannedOffsets >= offsets || partitions.every(isSettled)) return;
+    const unsettled = partitions.filter((each) => !isSettled(each)).map(({ partition }) => partition);
+    if (scan.scannedOffsets >= offsets || unsettled.length === 0) return;
+    if (order === 'arrival' && oldestMs >= 0) {
+      // No index has arrival times, so the record before each window is read.
+      const unfiltered = {
+        ...QUERY_DEFAULTS,
+        topic: query.topic,
+        partition: query.partition,
+        mqttFilter: query.mqttFilter,
+      };
+      const before = { from: -window - 1, to: -window, order, valueBytesMax: 0 };
+      for await (scan of scanRange(unfiltered, before, { keep: 'last', count: partitions.length }, signal));
+      if (
+        !scan.records.some(
+          (record) => unsettled.includes(record.partition) && orderTimeOf(record) >= oldestMs,
+        )
+      )
+        return;
+    }
   }
 }
+
+const orderTimeOf = ({ arrivedAtMs, timestampMs }: LogRecord): number => arrivedAtMs ?? timestampMs;
 
 function metadataCharacters(records: readonly LogRecord[]): number {
   let total = 0;
@@ -117,6 +143,7 @@ async function* scanRange(
   let records: LogRecord[] = [];
   let scannedOffsets = 0;
   let warning: string | undefined;
+  let heldPartitions: number[] | undefined;
   let range: string | undefined;
   for (let cursor = extra['cursor']; ;) {
     const limit = keep === 'first' ? count - records.length : undefined;
@@ -127,6 +154,7 @@ async function* scanRange(
       }
     });
     warning ??= end.warning;
+    heldPartitions ??= end.heldPartitions;
     range ??= end.range;
     scannedOffsets += end.scannedOffsets;
     records = records.slice(-count);
@@ -134,7 +162,7 @@ async function* scanRange(
       throw new Error(
         'The keys and headers are too large to list. Use Last N with a lower count, or a filter.',
       );
-    yield { ...end, records: [...records], scannedOffsets, warning, range };
+    yield { ...end, records: [...records], scannedOffsets, warning, heldPartitions, range };
     if (end.next === null || (keep === 'first' && records.length === count)) return;
     cursor = end.next;
   }

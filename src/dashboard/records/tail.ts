@@ -31,13 +31,16 @@ export class Tail {
   hasLatest = true;
   /** Whether another topic with the same name has replaced the one that the tail began with. */
   isRecreated = false;
+  topicId: string | undefined;
+  /** Whether an open transaction has held records back in the last two polls. One would make a notice flicker. */
+  isHeldBack = false;
   isConnected = false;
   error: Error | undefined;
   readonly #query: RecordQuery;
   readonly #valueBytesMax: number;
-  #topicId: string | undefined;
   #lastEventId = '';
   #polls = 0;
+  #wasHeld = false;
   #entries: Entry[] = [];
   readonly #lastByPartition = new Map<number, { offset: number; poll: number; orderMs: number }>();
 
@@ -70,13 +73,14 @@ export class Tail {
   }
 
   async #poll(signal: AbortSignal): Promise<void> {
-    const from = this.#topicId === undefined ? 'end' : 'start';
+    const from = this.topicId === undefined ? 'end' : 'start';
     const url = queryUrl(this.#query, 'tail', { valueBytesMax: this.#valueBytesMax, from, to: 'end' });
     const response = await request(url, { signal, headers: { 'last-event-id': this.#lastEventId } });
     this.isConnected = true;
     this.#polls++;
     // A partition that fails in every poll must not make the notice flicker.
     let failure: Error | undefined;
+    let isHeld = false;
     for await (const events of splitBody(response, '\n\n')) {
       for (const event of events) {
         const [head = '', id = this.#lastEventId, type] = EVENT.exec(event) ?? [];
@@ -84,18 +88,21 @@ export class Tail {
         if (type === 'start' && this.#restartsWith(JSON.parse(data).topicId)) return;
         this.#lastEventId = id;
         if (type === 'error') this.error = failure = new Error(JSON.parse(data).message);
+        else if (type === 'held') isHeld = true;
         else this.#handle(type, data);
       }
       this.#keepLatest();
     }
     this.error = failure;
+    this.isHeldBack = isHeld && this.#wasHeld;
+    this.#wasHeld = isHeld;
   }
 
   /** The offsets of a deleted topic do not apply to a new one, which is read from its start. */
   #restartsWith(topicId: string): boolean {
-    this.#topicId ??= topicId;
-    if (this.#topicId === topicId) return false;
-    this.#topicId = topicId;
+    this.topicId ??= topicId;
+    if (this.topicId === topicId) return false;
+    this.topicId = topicId;
     this.#lastEventId = '';
     this.#lastByPartition.clear();
     this.#entries = [];

@@ -1,3 +1,5 @@
+import { parseTree } from 'jsonc-parser';
+import { keywordWarnings } from '../../features/schemas/formats/json-keywords.ts';
 import { send } from '../api/changes.ts';
 import { ApiError, path } from '../api/client.ts';
 import { checkTrimmed } from '../format/names.ts';
@@ -5,7 +7,7 @@ import { link, navigate } from '../state/route.ts';
 import { Input, Select, TextArea, useFields } from '../ui/controls.tsx';
 import { Action } from '../ui/dialog.tsx';
 import { FieldError } from '../ui/errors.ts';
-import { Form } from '../ui/form.tsx';
+import { Confirmation, Form } from '../ui/form.tsx';
 import { type RegisteredVersion, schemaText, TYPE_NAMES } from './registry.ts';
 
 /** The statuses of an incompatible and of an invalid schema. */
@@ -26,6 +28,18 @@ export function RegisterSchema(props: Props) {
   );
 }
 
+function warningsOf(schema: string): string[] {
+  try {
+    JSON.parse(schema);
+    return keywordWarnings(parseTree(schema)!).map(
+      ({ offset, message }) => `Line ${schema.slice(0, offset).split('\n').length}: ${message}`,
+    );
+  } catch {
+    // The registry explains a text that is not JSON, or is nested too deeply.
+    return [];
+  }
+}
+
 function RegisterForm({ base, close, ...initial }: Props & { close(): void }) {
   const [{ subject, schemaType, schema }, bind] = useFields({
     subject: base?.subject ?? initial.subject ?? '',
@@ -33,8 +47,14 @@ function RegisterForm({ base, close, ...initial }: Props & { close(): void }) {
     schema: base ? schemaText(base) : '',
   });
   const references = base?.references ?? [];
-  async function register() {
+  function check() {
     if (schema.trim() === '') throw new FieldError('schema', 'Definition is required.');
+    const warnings = schemaType === 'JSON' ? warningsOf(schema) : [];
+    if (warnings.length === 0) return register();
+    const effect = warnings.map((warning) => <p key={warning}>{warning}</p>);
+    return new Confirmation({ label: 'Register anyway', effect, run: register });
+  }
+  async function register() {
     const body = { schemaType, schema, references };
     const { version } = await send<Partial<RegisteredVersion>>(
       'POST',
@@ -48,7 +68,7 @@ function RegisterForm({ base, close, ...initial }: Props & { close(): void }) {
     navigate(link('schemas', { subject, version }));
   }
   return (
-    <Form submit="Register" onSubmit={register} onCancel={close}>
+    <Form submit="Register" onSubmit={check} onCancel={close}>
       <div class="fields">
         {!base && (
           <Input

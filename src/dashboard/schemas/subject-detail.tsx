@@ -7,6 +7,7 @@ import { Card, Facts, PageHeader, Stat } from '../ui/layout.tsx';
 import { Loaded } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
 import { TextBlock } from '../ui/text-block.tsx';
+import { DeleteVersion } from './delete-version.tsx';
 import { Differences } from './differences.tsx';
 import { RegisterSchema } from './register.tsx';
 import { type RegisteredVersion, schemaText, TYPE_NAMES, topicOf, versionUrl } from './registry.ts';
@@ -65,6 +66,7 @@ function Version({ subject, versions }: { subject: string; versions: number[] })
                 onChange={(value) => setParams({ version, compare: value })}
               />
             )}
+            {data && <DeleteVersion subject={subject} version={data.version} />}
           </>
         }
       >

@@ -111,7 +111,7 @@ function Remedies({
   async function selectDeadLetters() {
     const records = givenUp === 0 ? await listGivenUp(url) : [];
     const total = Math.max(deadLetters, records.length);
-    const text = `Stop reporting ${plural(total, 'dead letter')}? They stay in their topic.`;
+    const text = `Forget ${plural(total, 'dead letter')}? They stay in their topic, but can no longer be sent again.`;
     return { text, records, deadLetters: total - records.length };
   }
   const review = <Review sink={name} />;
@@ -133,7 +133,7 @@ function Remedies({
       )}
       {lost > 0 && (
         <div class="wrap">
-          <Badge tone="warning">{formatCount(lost)} lost</Badge>
+          <Badge tone="warning">{formatCount(lost, 'at-most')} lost</Badge>
           <Dismiss url={url} label="Dismiss" kind="quiet" select={() => lostRecords(lost)} />
         </div>
       )}

@@ -1,4 +1,5 @@
 import { useRef, useState } from 'preact/hooks';
+import { BOUND_WORDS } from '../../admin/bounds.ts';
 import type { ClearedRetained } from '../../admin/mqtt/retained.ts';
 import type { TopicDetail } from '../../admin/topics/views.ts';
 import type { Commit } from '../api/changes.ts';
@@ -7,7 +8,7 @@ import { formatBytes, plural } from '../format/numbers.ts';
 import { link, navigate, withQuery } from '../state/route.ts';
 import { ConfirmForm } from '../ui/confirm.tsx';
 import { Checkbox } from '../ui/controls.tsx';
-import { isLive } from './deletion.tsx';
+import { boundOf, isLive } from './deletion.tsx';
 
 interface Preview extends TopicDetail {
   isLive: boolean;
@@ -40,11 +41,12 @@ export function DeleteTopic({ topic, close }: { topic: string; close(): void }) 
   }
   return (
     <ConfirmForm submit="Delete topic" growing="records" preview={preview} onConfirm={run} close={close}>
-      {({ isLive, records, bytes, retained }: Preview) => (
+      {({ isLive, records, recordsBound, bytes, retained }: Preview) => (
         <>
           <p>
-            Delete <b>{topic}</b> and {isLive ? 'at least' : 'its'} <b>{plural(records, 'record')}</b> (
-            {formatBytes(bytes)})? This cannot be undone.
+            Delete <b>{topic}</b> and {BOUND_WORDS[boundOf(recordsBound, isLive)] || 'its '}
+            <b>{plural(records, 'record')}</b> ({formatBytes(bytes)})? This cannot be undone.
+            {isLive && recordsBound === 'at-most' && ' New records are still arriving.'}
           </p>
           {retained !== 0 && (
             <>

@@ -1,6 +1,7 @@
 // States which stored records a change of a topic's config would delete.
 
 import type { ComponentChildren } from 'preact';
+import { BOUND_WORDS, type Bound, upperBound } from '../../admin/bounds.ts';
 import type { TopicOffsets } from '../../admin/topics/offset-routes.ts';
 import type { RetentionPreview } from '../../admin/topics/retention-route.ts';
 import type { TopicDetail } from '../../admin/topics/views.ts';
@@ -23,6 +24,11 @@ export async function isLive(topic: string): Promise<boolean> {
   return offsets?.partitions.some(({ at: [found] }) => found!.reason !== 'end') ?? true;
 }
 
+/** An exact count becomes a lower bound as records arrive. An upper bound never does. */
+export function boundOf(counted: Bound, isGrowing: boolean): Bound {
+  return counted === 'exact' && isGrowing ? 'at-least' : counted;
+}
+
 /** Resolves to undefined if the change puts no record at risk. */
 export async function describeDeletion(
   topic: string,
@@ -30,7 +36,7 @@ export async function describeDeletion(
   value: string,
 ): Promise<ComponentChildren> {
   if (!['cleanup.policy', ...RETENTION_LIMITS, ...COMPACTION_DELAYS].includes(name)) return undefined;
-  const { config, records: stored } = await get<TopicDetail>(path`topics/${topic}`);
+  const { config, records: stored, recordsBound } = await get<TopicDetail>(path`topics/${topic}`);
   const before: Config = Object.fromEntries(config.map((entry) => [entry.name, entry.value]));
   const after = { ...before, [name]: value };
   const limitMs = limitIn(after, 'delete', 'retention.ms');
@@ -60,20 +66,27 @@ export async function describeDeletion(
   const compacts = isTightened('compact', COMPACTION_DELAYS);
   if (records === 0 || !(expires || compacts)) return undefined;
   const [isGrowing, soon] = await Promise.all([isLive(topic), now && preview(HOUR_MS)]);
+  const isEstimate = now?.recordsBound === 'at-most';
   const [age, size] = RETENTION_LIMITS.map((limit) => formatSetting(limit, after[limit] ?? ''));
   return (
     <>
       {expires && now === undefined && (
         <p>
-          This can delete <b>all {plural(records, 'record')}</b>. The number is not known, because a
-          partition's leader cannot count them now.
+          This can delete{' '}
+          <b>
+            all{' '}
+            {recordsBound === 'exact'
+              ? plural(records, 'record')
+              : `of ${plural(records, 'record', recordsBound)}`}
+          </b>
+          . The number is not known, because a partition's leader cannot count them now.
         </p>
       )}
       {expires && now !== undefined && (
         <p>
-          This deletes {isGrowing && 'at least '}
+          This deletes {BOUND_WORDS[boundOf(upperBound(excessRecords, isEstimate), isGrowing && !isEstimate)]}
           <b>
-            {formatCount(excessRecords)} of {plural(records, 'record')}
+            {formatCount(excessRecords)} of {plural(records, 'record', now.recordsBound)}
           </b>
           {soon !== undefined && soon.excessRecords > excessRecords && (
             <>
@@ -87,8 +100,8 @@ export async function describeDeletion(
       )}
       {compacts && (
         <p>
-          Compaction can delete <b>up to {plural(records, 'record')}</b>. It keeps only the latest value of
-          each key.
+          Compaction can delete <b>{plural(records, 'record', 'at-most')}</b>. It keeps only the latest value
+          of each key.
         </p>
       )}
       <p>Deleted records cannot be recovered.</p>

@@ -42,7 +42,7 @@ export function TopicDetail({ topic }: { topic: string }) {
               </div>
             )}
             <div class="stats">
-              <Stat label="Records" value={formatCount(data.records)} />
+              <Stat label="Records" value={formatCount(data.records, data.recordsBound)} />
               <Stat
                 label="Size"
                 value={formatBytes(data.bytes)}

@@ -25,7 +25,7 @@ const COLUMNS: Column<TopicItem>[] = [
   },
   { title: 'Cleanup', class: 'optional muted', cell: ({ cleanupPolicy }) => cleanupPolicy },
   { title: 'Partitions', class: 'number optional', cell: ({ partitions }) => formatCount(partitions) },
-  { title: 'Records', class: 'number', cell: ({ records }) => formatCount(records) },
+  { title: 'Records', class: 'number', cell: (row) => formatCount(row.records, row.recordsBound) },
   { title: 'Size', class: 'number', cell: ({ bytes }) => formatBytes(bytes) },
 ];
 

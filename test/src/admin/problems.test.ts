@@ -96,7 +96,7 @@ it('lists idle groups by lag, without the groups and topics that the user may no
 it('prints the problems with links and fails on an error', async () => {
   const { exitCode, out } = await run('status');
   expect(out).toMatch(/\nerror: bridge "cloud" is down: .*\n {2}http.*\/#\/mqtt\?tab=bridges\n/);
-  expect(out).toContain('has no members and a lag of 3, plus 7 records in partitions without a commit');
+  expect(out).toContain('has no members and a lag of 3, plus up to 7 records in partitions without a commit');
   expect(out).not.toContain('\u001b');
   expect(exitCode).toBe(1);
 });
@@ -114,7 +114,9 @@ it('shows partitions without a commit and marks the total as a lower bound', asy
     uncommittedPartitions,
   });
   expect((await run('groups', 'list')).out).toMatch(/ LAG\n.* >=3\nactive .* 1\n/);
-  expect((await run('groups', 'describe', ODD_GROUP)).out).toMatch(/is at least 3\..*\n.*\norders +1 +7\n$/);
+  expect((await run('groups', 'describe', ODD_GROUP)).out).toMatch(
+    /is at least 3\..*\n.*\norders +1 +<=7\n$/,
+  );
 });
 
 it.each(['groups', 'groups/covert/offsets', 'consumers', 'consumers/kafka/covert', 'overview'])(

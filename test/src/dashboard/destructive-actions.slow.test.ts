@@ -120,10 +120,12 @@ it('classifies every operation that is not a GET', () => {
 
 it('sends each destructive request through the shared confirmation', () => {
   const allowed = { commit: Object.keys(DESTRUCTIVE), send: HARMLESS, query: READ_ONLY };
-  // The schema registry has its own routes, of which only this one is used.
-  const isRegistration = ({ method, address }) =>
-    method === 'POST' && /^\/subjects\/.*\/versions$/.test(address);
-  const faults = CALLS.filter((call) => !isRegistration(call)).flatMap((call) => {
+  // The schema registry has its own routes, of which only these two are used.
+  const isOfRegistry = ({ via, method, address }) =>
+    /^(send POST \/subjects\/.*\/versions|commit DELETE \/subjects\/.*\/versions\/.*)$/.test(
+      `${via} ${method} ${address}`,
+    );
+  const faults = CALLS.filter((call) => !isOfRegistry(call)).flatMap((call) => {
     const ids = operationsOf(call).map(({ id }) => id);
     const isAllowed =
       (call.via === 'query' && call.isDryRun) || ids.every((id) => allowed[call.via].includes(id));

@@ -20,7 +20,9 @@ export function* idleGroups({ target, principal }: CheckContext): Generator<Prob
   );
   for (const { group, lag, uncommittedRecords } of idle.sort((a, b) => b.lag - a.lag)) {
     const unknown =
-      uncommittedRecords > 0 ? `, plus ${uncommittedRecords} records in partitions without a commit` : '';
+      uncommittedRecords > 0
+        ? `, plus up to ${uncommittedRecords} records in partitions without a commit`
+        : '';
     const message = `group "${group.groupId}" has no members and a lag of ${lag}${unknown}`;
     yield warning('group-idle', message, pageLink('consumers', { protocol: 'kafka', id: group.groupId }));
   }
@@ -49,7 +51,7 @@ export async function* queues({ target: { hub }, principal }: CheckContext): Asy
     if (lost > 0)
       yield warning(
         'queue-records-lost',
-        `queue ${name}: unfinished records lost to retention or a limit: ${lost}. To clear this, run: polylog queues dismiss ${name}`,
+        `queue ${name}: unfinished records lost to retention or a limit: up to ${lost}. To clear this, run: polylog queues dismiss ${name}`,
         link,
       );
   }

@@ -77,8 +77,8 @@ export async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> 
     const counts = [
       rejected.length > 0 &&
         `${rejected.join(' and ')}, of which "polylog sinks redrive ${name}" sends the remembered ones again`,
-      lost > topicDeleted && `${lost - topicDeleted} lost to retention or a limit`,
-      topicDeleted > 0 && `${topicDeleted} in deleted topics`,
+      lost > topicDeleted && `up to ${lost - topicDeleted} lost to retention or a limit`,
+      topicDeleted > 0 && `up to ${topicDeleted} in deleted topics`,
       unknown > 0 && 'an unknown number in a topic that was deleted while the sink was not running',
     ].filter(Boolean);
     if (counts.length > 0)
@@ -94,7 +94,7 @@ export async function* backlogs({ target }: CheckContext): AsyncGenerator<Proble
   for (const { kind, name, spared, sparedBytes } of (await target.backlogs?.list()) ?? []) {
     yield warning(
       'backlog-spared',
-      `records past their retention are held for ${kind} "${name}": ${spared}, in ${formatMib(sparedBytes)}. The oldest are deleted when space is short`,
+      `records past their retention are held for ${kind} "${name}": up to ${spared}, in ${formatMib(sparedBytes)}. The oldest are deleted when space is short`,
       forwarderLink(kind),
     );
   }
@@ -104,7 +104,7 @@ export function* givenUpBacklogs({ hub, backlogs }: AdminTarget): Generator<Prob
   for (const { kind, name } of backlogs?.forwarders ?? []) {
     const { space } = hub.losses.of({ kind, name });
     if (space === undefined) continue;
-    const message = `records were deleted for space before ${kind} "${name}" had forwarded them: ${space}. To clear this, run: polylog ${kind}s dismiss ${name}`;
+    const message = `records were deleted for space before ${kind} "${name}" had forwarded them: up to ${space}. To clear this, run: polylog ${kind}s dismiss ${name}`;
     yield warning('backlog-given-up', message, forwarderLink(kind));
   }
 }

@@ -48,7 +48,7 @@ it('ends before an open transaction, and after an aborted one', async () => {
   const transaction = await producer.transaction();
   await transaction.send({ topic: 'payments', messages: [{ value: 'aborted' }] });
   await publish(leader, 'payments');
-  expect(await poll('payments', '0:0')).toMatchObject({ id: '0:1', events: [0] });
+  expect(await poll('payments', '0:0')).toMatchObject({ id: '0:1', events: ['held', 0] });
   await transaction.abort();
   await expect.poll(() => poll('payments', '0:1')).toMatchObject({ id: '0:4', events: [2] });
   expect(await poll('payments', '0:3')).toMatchObject({ id: '0:4', events: [] });

@@ -20,7 +20,11 @@ it('counts the records beyond a size or an age limit', async () => {
   const { bytes } = await site.api('topics/t');
   const excess = async (query: string) =>
     (await site.api(`topics/t/retention-preview?${query}`)).excessRecords;
-  expect(await site.api('topics/t/retention-preview')).toEqual({ records: 10, excessRecords: 0 });
+  expect(await site.api('topics/t/retention-preview')).toEqual({
+    records: 10,
+    excessRecords: 0,
+    recordsBound: 'exact',
+  });
   expect(await excess(`ms=${6.5 * DAY_MS}`)).toBe(0);
   expect(await excess('ms=0')).toBe(10);
   expect(await excess(`bytes=${bytes}`)).toBe(0);

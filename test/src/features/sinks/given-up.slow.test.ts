@@ -256,6 +256,8 @@ it.each([
     await command(other, 'sinks pause out');
     await publish(other.broker.hub, 'plant', Array(21).fill('20'));
     await command(other, 'topics delete plant');
-    await eventually(async () => expect(await problemsOf(other)).toContain('records: 21 in deleted topics.'));
+    await eventually(async () =>
+      expect(await problemsOf(other)).toContain('records: up to 21 in deleted topics.'),
+    );
   },
 );

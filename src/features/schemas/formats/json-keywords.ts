@@ -16,10 +16,20 @@ const KEYWORDS = new Set([...APPLICATORS, ...MAPS, ...OTHERS]);
 /** Deliberate extensions, such as `x-unit` and Kafka Connect's `connect.type`. */
 const EXTENSION = /^x-|[.:]/;
 
+const WARNINGS_MAX = 10;
+
 export const isKeyword = (name: string): boolean => KEYWORDS.has(name);
 
+/** Each warning comes with the position of its member in the schema's text. */
+export function keywordWarnings(schema: Node): { offset: number; message: string }[] {
+  return [...unknownKeywords(schema)].slice(0, WARNINGS_MAX).map(({ offset, value }) => ({
+    offset,
+    message: `${JSON.stringify(value)} is not a JSON Schema keyword, so it checks nothing.`,
+  }));
+}
+
 /** Yields the name nodes, in the order of the file. */
-export function* unknownKeywords(schema: Node): Generator<Node> {
+function* unknownKeywords(schema: Node): Generator<Node> {
   if (schema.type === 'array') for (const item of schema.children!) yield* unknownKeywords(item);
   if (schema.type !== 'object') return;
   for (const { children } of schema.children!) {
