@@ -206,7 +206,7 @@ const releaseSchema = z
       {
         name: 'warehouse',
         dryRun: true,
-        partitions: [{ topic: 'plant', partition: 0, offset: 700, records: 2 }],
+        partitions: [{ topic: 'plant', partition: 0, offset: 700, endOffset: 702, records: 2 }],
       },
     ],
   });
