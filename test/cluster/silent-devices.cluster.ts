@@ -31,7 +31,7 @@ test('finds silent devices after the upgrade, and keeps them through kill -9', {
     editConfig(hub, (text) => text.replace('[mqtt]\n', '[mqtt]\nsilent_after = { "truck-*" = "5s" }\n'));
     hub.upgrade();
     await site.recover();
-    await hub.admin('partitions elect');
+    for (const command of ['reload', 'partitions elect']) await polylog(command, undefined, hub);
     await report();
     for (const other of hubs)
       await until('each node lists every device', async () => {

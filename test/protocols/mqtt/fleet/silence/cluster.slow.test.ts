@@ -3,6 +3,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { Fleet, POLL, tomlOf } from '../../../../end-to-end/added-fleet.ts';
 import { startCluster } from '../../../../helpers/cluster.ts';
 import { publish } from '../../../../helpers/mqtt-operations.ts';
+import { SinkEndpoint } from '../../../../helpers/sink-endpoint.ts';
 import { rule, startFleet } from '../../../../src/customers/fixture.ts';
 import { BACKEND_READS_EVENTS, EVENTS, expectEvents, problemsOf, silentOf, watchChecks } from './fixture.ts';
 
@@ -43,11 +44,14 @@ test('reports the silent devices of all nodes once, through a failover', async (
   );
 }, 120_000);
 
-test('shows customers their own silences, and erases them without ending one', async () => {
+test('sends silences to a webhook and their customers, and erases them without ending one', async () => {
   const check = watchChecks();
+  const webhook = await SinkEndpoint.start();
+  onTestFinished(() => webhook.close());
+  const sink = `[[sink]]\nname = "pager"\ntopics = ["presence"]\nmqtt = ["presence/+/silence"]\nurl = "${webhook.url}"\n`;
   const fleet = await startFleet('one node', {
     mqtt: `${EVENTS}\nsilent_after = { "*" = "1s" }`,
-    toml: rule('*', 'read', 'presence/{device}/silence'),
+    toml: rule('*', 'read', 'presence/{device}/silence') + sink,
   });
   const ann = await (await fleet.person('acme')).connect();
   await ann.subscribeAsync('presence/+/silence', { qos: 1 });
@@ -61,6 +65,8 @@ test('shows customers their own silences, and erases them without ending one', a
   await expect
     .poll(() => ann.received, POLL)
     .toEqual([expect.stringMatching(/^presence\/a-1\/silence .*silence-started/)]);
+  const started = expect.stringContaining('silence-started');
+  await expect.poll(() => webhook.values, POLL).toEqual([started, started]);
 
   expect(await fleet.polylog('devices erase a-1 --yes')).toMatchObject({ exitCode: 0 });
   expect(await silent()).toBe(2);
