@@ -16,10 +16,10 @@ test('finds silent devices after the upgrade, and keeps them through kill -9', {
   const { hubs } = site;
   const list = (hub = hubs[0]!, query = '') => hub.request<DeviceList>('GET', `/api/v1/mqtt/devices${query}`);
   const problems = (hub = hubs[0]!) => hub.requestText('GET', '/api/v1/problems');
-  async function report(): Promise<void> {
+  async function report(deniedTopic: string): Promise<void> {
     for (const name of NAMES) {
       const { client } = await connect(name);
-      for (const topic of ['reading', 'readings'])
+      for (const topic of [deniedTopic, 'readings'])
         await client.publishAsync(`${topic}/${name}`, '1', { qos: 1 });
       await client.endAsync();
     }
@@ -32,7 +32,7 @@ test('finds silent devices after the upgrade, and keeps them through kill -9', {
     hub.upgrade();
     await site.recover();
     for (const command of ['reload', 'partitions elect']) await polylog(command, undefined, hub);
-    await report();
+    await report('reading');
     for (const other of hubs)
       await until('each node lists every device', async () => {
         expect((await list(other)).items).toMatchObject(NAMES.map((clientId) => ({ clientId })));
@@ -43,7 +43,8 @@ test('finds silent devices after the upgrade, and keeps them through kill -9', {
   }
 
   await polylog('cluster upgrade');
-  await report();
+  // A coordinator of release 0.12.0 stores no denial, and a repeat is stored only after five minutes.
+  await report('readigns');
   const expectSilent = (hub = hubs[0]!) =>
     until(
       'all devices are silent',
