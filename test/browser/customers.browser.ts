@@ -111,6 +111,7 @@ it('erases the messages of a device', async () => {
     'truck-2 Unknown, because the device was erased',
     ui.card('1 device that may have the command'),
   );
+  await site.api('mqtt/devices/truck-3/messages:cancel', {});
 });
 
 it('stores a command once, although it is cancelled while the hub is frozen and then repeated', async () => {
@@ -181,7 +182,7 @@ it('refuses surrounding spaces and an illegal Kafka topic, and keeps the operati
 it('deletes a device among the users with the dialog of its removal', async () => {
   await ui.click('Users');
   await ui.ask('Delete', ui.row('truck-3'));
-  await ui.sees('drops 1 waiting message. Its name stays blocked.');
+  await ui.sees('drops 1 waiting message. Its retained and delayed commands are kept.');
   await ui.fill({ Name: 'truck-3' });
   await command('truck-3');
   await ui.click('Remove');
