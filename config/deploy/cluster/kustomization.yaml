@@ -8,4 +8,4 @@ configMapGenerator:
     files: [polylog.toml]
 images:
   # Replace newName and newTag with the image that you have pushed.
-  - { name: polylog, newName: localhost/polylog, newTag: 0.12.0 }
+  - { name: polylog, newName: localhost/polylog, newTag: 0.13.0 }

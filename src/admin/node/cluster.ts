@@ -84,7 +84,7 @@ const statusSchema = z
             state: 'live',
             conditions: [],
             unreachableNodes: [],
-            version: '0.12.0',
+            version: '0.13.0',
             rack: null,
             peerAddress: 'hub-1:9641',
             leaders: 32,

@@ -21,7 +21,7 @@ const infoSchema = z
     description: "The hub's version, identity and uptime.",
     examples: [
       {
-        version: '0.12.0',
+        version: '0.13.0',
         clusterId: 'q3Vw2kzbTsGX9SUDJt1ZXA',
         nodeId: 1,
         startedAtMs: 1764000000000,

@@ -42,7 +42,7 @@ async function file(name: string, text: string): Promise<string> {
 
 describe('polylog', () => {
   it('--version prints only the package version', async () => {
-    expect(await run('--version')).toEqual({ exitCode: 0, out: '0.12.0\n', err: '' });
+    expect(await run('--version')).toEqual({ exitCode: 0, out: '0.13.0\n', err: '' });
   });
 
   it('--help prints commands and examples', async () => {
