@@ -72,7 +72,7 @@ export async function restorePoint(
         logDirectories: logs.directories,
       };
     },
-    { repository, manifest, generation: point.generation },
+    { repository, manifest },
   );
   return manifest;
 }

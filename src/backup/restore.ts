@@ -67,7 +67,7 @@ export async function restoreInto(
   writeLogs: (
     target: RestoreTarget,
   ) => Promise<{ description: BackupDescription; logDirectories: Iterable<string> }>,
-  point?: { readonly repository: Repository; readonly manifest: Manifest; readonly generation: string },
+  point?: { readonly repository: Repository; readonly manifest: Manifest },
 ): Promise<BackupDescription> {
   const target = await RestoreTarget.open(path.resolve(dataDirectory), options.volumes);
   try {
@@ -88,7 +88,6 @@ export async function restoreInto(
     const latest = point
       ? await findLatestLogins(point.repository, {
           ...point.manifest,
-          generation: point.generation,
           ownLogins: loginsOf(description.metadata),
         })
       : ARCHIVE_LOGINS;

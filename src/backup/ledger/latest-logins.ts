@@ -37,14 +37,7 @@ export interface LatestLogins {
 }
 
 interface RestoredPoint extends Manifest {
-  readonly generation: string;
   readonly ownLogins: Logins;
-}
-
-interface Head {
-  readonly generation: string;
-  readonly manifest: Manifest;
-  readLogins(): Promise<Logins | undefined>;
 }
 
 interface LedgerState {
@@ -71,9 +64,8 @@ export function differences(before: Logins, after: Logins): Logins {
 export async function findLatestLogins(repository: Repository, point: RestoredPoint): Promise<LatestLogins> {
   try {
     // The ledger is read last, so that the point of a running hub cannot be ahead of it.
-    const heads = await readHeads(repository, point);
-    const { state, newest: version, doubt, disputed } = await readState(repository, point, heads);
-    const head = heads.find(({ manifest }) => Date.parse(manifest.createdAt) > Date.parse(point.createdAt));
+    const head = await findNewestPoint(repository, point);
+    const { state, newest: version, doubt, disputed } = await readState(repository, point);
     const newest = head?.manifest ?? point;
     if (!isAhead(newest, state))
       return {
@@ -95,35 +87,34 @@ function isAhead({ logins, createdAt }: Manifest, state: LedgerState['state']): 
   return state === undefined || Date.parse(createdAt) > state.timeMs;
 }
 
-/** Returns the newest point of each of the hub's generations, if it is readable. The latest comes first. */
-async function readHeads(repository: Repository, point: Manifest): Promise<Head[]> {
+/** Returns the hub's newest readable point, if it is later than `point`. */
+async function findNewestPoint(
+  repository: Repository,
+  point: Manifest,
+): Promise<{ readonly manifest: Manifest; readLogins(): Promise<Logins | undefined> } | undefined> {
   const skip = (error: unknown): undefined => void describeProblem(error);
-  const names = Array.from(byGeneration(await repository.listPoints()).values(), (points) => points.at(-1)!)
+  const heads = Array.from(byGeneration(await repository.listPoints()).values(), (points) => points.at(-1)!)
     .filter(({ generation }) => hubTagOf(generation) === hubTag(point.clusterId))
+    .filter(({ timeMs }) => timeMs > Date.parse(point.createdAt))
     .sort((a, b) => b.timeMs - a.timeMs);
-  const heads: Head[] = [];
-  for (const name of names) {
+  for (const name of heads) {
     const manifest = await repository.readManifest(name).catch(skip);
     if (manifest === undefined) continue;
     const read = async (): Promise<Logins> => {
       const { metadata } = await repository.readCatalog(name.generation, manifest.catalog);
       return new Map([...metadata.entries].filter(([key]) => isLoginKey(key)));
     };
-    heads.push({ generation: name.generation, manifest, readLogins: () => read().catch(skip) });
+    return { manifest, readLogins: () => read().catch(skip) };
   }
-  return heads;
+  return undefined;
 }
 
 /** Falls back to older objects if the newest are unreadable. */
-async function readState(
-  repository: Repository,
-  point: RestoredPoint,
-  heads: readonly Head[],
-): Promise<LedgerState> {
+async function readState(repository: Repository, point: RestoredPoint): Promise<LedgerState> {
   let listed = await listLoginObjects(repository, point.clusterId);
   let result: LedgerState = {};
   for (let reads = 0; reads < READS_MAX; reads++) {
-    result = await mergeEras(repository, listed, point, heads);
+    result = await mergeEras(repository, listed, point);
     if (result.doubt === undefined) break;
     // A writer may have replaced an object since the listing.
     const previous = listed;
@@ -136,18 +127,16 @@ async function readState(
 /**
  * A later era began with outdated logins, such as those of an archive. Only the changes within it are therefore applied
  * to the last state of the point's era. A restored copy continues the versions of its original, so an era that ends before
- * the point, with other logins than the point has, may be a copy's.
+ * the point, with other logins than the point has, is a copy's.
  */
 async function mergeEras(
   repository: Repository,
   listed: readonly LoginObject[],
   point: RestoredPoint,
-  heads: readonly Head[],
 ): Promise<LedgerState> {
   const { logins: version = NO_LOGINS, ownLogins } = point;
   const [pointEra] = version;
   const timeMs = Date.parse(point.createdAt);
-  const { hasContinued, hasOutlivedCopy, lastEra } = lineageOf(point, heads);
   let state: LedgerState['state'];
   let doubt: string | undefined;
   let disputed: Logins | undefined;
@@ -168,44 +157,31 @@ async function mergeEras(
       return undefined;
     };
     const last = await read(objects.toReversed());
-    const isOlder = last !== undefined && last.timeMs < timeMs && compareVersions(last.version, version) > 0;
-    const changes =
-      isOlder && point.logins && !hasContinued ? differences(ownLogins, last.logins) : undefined;
-    if (changes?.size) {
-      disputed = new Map([...(disputed ?? []), ...changes]);
-      doubt ??= FORKED;
-      // Without such a copy, the hub's clock may have gone back, and a removal must not be lost.
-      if (hasOutlivedCopy) {
+    // A hub never dates a change before its own or its predecessors' points. The clocks of a cluster's nodes can differ.
+    const isOlder = async (object: LoginObject): Promise<boolean> =>
+      ((await read([object]))?.timeMs ?? timeMs) < timeMs;
+    if (last && point.logins && last.timeMs < timeMs && compareVersions(last.version, version) > 0) {
+      const changes = differences(ownLogins, last.logins);
+      if (changes.size > 0 && (await Promise.all(objects.map(isOlder))).every(Boolean)) {
+        disputed = new Map([...(disputed ?? []), ...changes]);
+        doubt ??= FORKED;
         state ??= { logins: new Map(ownLogins), version, timeMs };
         continue;
       }
     }
     if (state !== undefined || (pointEra !== 0 && era !== pointEra)) doubt ??= ROLLED_BACK;
     if (last === undefined) continue;
-    // The original began this era because the copy was ahead, and not with outdated logins.
-    if (disputed !== undefined && hasOutlivedCopy && era === lastEra) state = undefined;
-    if (state !== undefined)
-      applyChanges(state.logins, differences((await read(objects))?.logins ?? new Map(), last.logins));
+    if (state !== undefined) {
+      const first = await read(objects);
+      applyChanges(state.logins, differences(first?.logins ?? new Map(), last.logins));
+      applyChanges(
+        state.logins,
+        first?.changedKeys?.map((key) => [key, last.logins.get(key)] as const) ?? [],
+      );
+    }
     state = { ...last, logins: state?.logins ?? last.logins };
   }
   return { ...(state && { state }), doubt, disputed };
-}
-
-/** What the newest points show about the hub that took `point`. */
-function lineageOf(
-  { generation, logins: version = NO_LOGINS }: RestoredPoint,
-  heads: readonly Head[],
-): { readonly lastEra: number; readonly hasContinued: boolean; readonly hasOutlivedCopy: boolean } {
-  const isLater = ({ manifest }: Head): boolean => compareVersions(manifest.logins ?? NO_LOGINS, version) > 0;
-  const index = heads.findIndex((head) => head.generation === generation);
-  const own = heads[index];
-  const [lastEra] = own?.manifest.logins ?? version;
-  return {
-    lastEra,
-    // A hub that finds a copy's version in the target begins a new era.
-    hasContinued: own !== undefined && isLater(own) && lastEra === version[0],
-    hasOutlivedCopy: own !== undefined && heads.slice(index + 1).some(isLater),
-  };
 }
 
 /** Rethrows anything but a fault of the target. */

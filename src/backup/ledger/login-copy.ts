@@ -4,6 +4,7 @@ import { isLoginKey, nextVersionMs, SECURITY_PREFIX } from '../../security/ledge
 import { USERS_PREFIX } from '../../security/service.ts';
 import { BackupError } from '../format.ts';
 import type { LoginVersion } from '../points/documents.ts';
+import { hubTag, hubTagOf } from '../points/object-names.ts';
 import type { Repository } from '../points/repository.ts';
 import {
   compareVersions,
@@ -42,8 +43,10 @@ export class LoginCopy implements LedgerPart {
   /** The revision of the last change, and the one up to which the target has all changes. */
   #changedRevision = 0;
   #storedRevision = -1;
-  /** Some of the users whose change the target lacks, with its revision. */
-  readonly #pendingUsers = new Map<string, number>();
+  /** Up to {@link CHANGES_MAX} entries whose change the target lacks, with its revision. */
+  readonly #pendingKeys = new Map<string, number>();
+  /** Never before a point of this hub or its predecessors, because a restore leaves out logins that are older than the point. */
+  #timeMs = 0;
 
   constructor(environment: CopyEnvironment) {
     this.#environment = environment;
@@ -60,13 +63,15 @@ export class LoginCopy implements LedgerPart {
 
   get pending(): string | undefined {
     if (!this.#isUsed || this.#storedRevision >= this.#changedRevision) return undefined;
-    const names = Array.from(this.#pendingUsers.keys(), (key) =>
+    const users = this.#pendingKeys.keys().filter((key) => key.startsWith(USERS_PREFIX));
+    const names = Array.from(users.take(NAMES_LISTED), (key) =>
       JSON.stringify(decodeURIComponent(key.slice(USERS_PREFIX.length))),
     );
     return `changes to users, tokens and rules${names.length === 0 ? '' : `, including those of ${names.join(', ')}`}`;
   }
 
   async update(rereads: boolean): Promise<void> {
+    this.#timeMs = Math.max(this.#timeMs, Math.floor(this.#environment.clock.now()));
     await this.#follow();
     if (!this.#isUsed) return;
     await this.#watch?.sync?.();
@@ -82,8 +87,8 @@ export class LoginCopy implements LedgerPart {
       listed = await listLoginObjects(repository, this.#environment.clusterId);
     } while (!this.#written!.isSnapshot && !this.#hasSnapshot(listed));
     this.#storedRevision = revision;
-    for (const [key, changedAt] of this.#pendingUsers)
-      if (changedAt <= revision) this.#pendingUsers.delete(key);
+    for (const [key, changedAt] of this.#pendingKeys)
+      if (changedAt <= revision) this.#pendingKeys.delete(key);
     try {
       for (const { key } of obsoleteObjects(listed, this.#written!))
         await repository.target.delete(key, repository.signal);
@@ -113,11 +118,8 @@ export class LoginCopy implements LedgerPart {
     for (const { key, value, revision } of changes) {
       this.#snapshot?.changes.set(key, value);
       this.#changedRevision = Math.max(this.#changedRevision, revision);
-      if (
-        key.startsWith(USERS_PREFIX) &&
-        (this.#pendingUsers.size < NAMES_LISTED || this.#pendingUsers.has(key))
-      )
-        this.#pendingUsers.set(key, revision);
+      if (this.#pendingKeys.size < CHANGES_MAX || this.#pendingKeys.has(key))
+        this.#pendingKeys.set(key, revision);
     }
     if (this.#snapshot && this.#snapshot.changes.size > CHANGES_MAX) this.#snapshot = undefined;
     this.#environment.onChange();
@@ -147,6 +149,10 @@ export class LoginCopy implements LedgerPart {
     const { era, revision } = await this.#position(listed.at(-1)?.version ?? NO_LOGINS);
     const version: LoginVersion = [era.id, era.offset + revision];
     const id = random.uuid().slice(-8);
+    const isFirst = era.id !== this.version[0];
+    if (isFirst)
+      for (const { generation, timeMs } of await repository.listPoints())
+        if (hubTagOf(generation) === hubTag(clusterId)) this.#timeMs = Math.max(this.#timeMs, timeMs);
     const snapshot = this.#snapshot;
     let object: LoginObject;
     let logins: Logins;
@@ -165,7 +171,11 @@ export class LoginCopy implements LedgerPart {
       logins = await this.#readAll();
       next.credit = logins.size;
     }
-    await writeLogins(repository, object, { logins, timeMs: Math.floor(clock.now()) });
+    await writeLogins(repository, object, {
+      logins,
+      timeMs: Math.max(this.#timeMs, Math.floor(clock.now())),
+      changedKeys: isFirst ? [...this.#pendingKeys.keys()] : undefined,
+    });
     this.#written = object;
     return revision;
   }

@@ -21,6 +21,7 @@ const documentSchema = z.object({
   timeMs: z.number(),
   /** A key alone deletes the entry. */
   entries: z.array(z.tuple([z.string().refine(isLoginKey)], z.unknown())),
+  changedKeys: z.array(z.string().refine(isLoginKey)).optional(),
 });
 
 /** An unbroken history of the logins. A new one begins when the hub's metadata has gone back in time. */
@@ -44,8 +45,10 @@ export interface LoginObject {
 
 export interface LoginState {
   readonly logins: Logins;
-  /** By the hub's clock. */
+  /** By the hub's clock, but not before a point that the hub knows of. */
   readonly timeMs: number;
+  /** In a node's first object of an era, the entries that it has changed since its previous object. */
+  readonly changedKeys?: readonly string[] | undefined;
 }
 
 export const compareVersions = (a: LoginVersion, b: LoginVersion): number => a[0] - b[0] || a[1] - b[1];
@@ -81,12 +84,12 @@ export async function listLoginObjects(
 export async function writeLogins(
   repository: Repository,
   { key }: LoginObject,
-  { logins, timeMs }: LoginState,
+  { logins, timeMs, changedKeys }: LoginState,
 ): Promise<void> {
   const entries = Array.from(logins, (entry) => (entry[1] === undefined ? [entry[0]] : entry));
   await repository.target.put(
     key,
-    await repository.encodeDocument(key, { timeMs, entries }),
+    await repository.encodeDocument(key, { timeMs, entries, changedKeys }),
     repository.signal,
   );
 }
@@ -99,12 +102,12 @@ export async function readLogins(
 ): Promise<LoginState> {
   const snapshot = listed.find((each) => each.isSnapshot && each.snapshotId === object.snapshotId);
   if (snapshot === undefined) throw new BackupError('damaged', `object ${object.key} lacks its snapshot`);
-  const state = { logins: new Map<string, unknown>(), timeMs: 0 };
+  let state: LoginState = { logins: new Map(), timeMs: 0 };
   for (const key of new Set([snapshot.key, object.key])) {
     const { data } = documentSchema.safeParse(await repository.readDocument(key, OBJECT_BYTES_MAX));
     if (data === undefined) throw new BackupError('damaged', `object ${key} is not a valid ledger`);
     applyChanges(state.logins, data.entries);
-    state.timeMs = data.timeMs;
+    state = { logins: state.logins, timeMs: data.timeMs, changedKeys: data.changedKeys };
   }
   return state;
 }

@@ -249,10 +249,47 @@ test.for([['one node'], ['replicated'], ['one node', 'archive']] as const)(
     ]);
 
     await run(fleet, 'devices remove stolen');
+    const source = crashed(target, point);
     await fleet.stop();
-    expect(namesIn(await restore(point))).toEqual(['admin', 'truck']);
+    for (const each of [source, point]) expect(namesIn(await restore(each))).toEqual(['admin', 'truck']);
   },
 );
+
+test("a discarded copy's logins do not apply after its generation was deleted", async () => {
+  const { target, copy, takeNewer } = await forkLogins('one node');
+  const { generation } = copy.nodes[0].broker.continuousBackup.status();
+  await copy.stop();
+  rmSync(join(target.path, 'points', generation), { recursive: true });
+  const restored = await restore(crashed(target, await takeNewer()));
+  expect(namesIn(restored)).toEqual(['admin', 'stolen', 'truck']);
+});
+
+test("the original's first deletion after a copy has run applies to an earlier point", async () => {
+  const { fleet, target, point: take } = await start('one node', ['truck']);
+  await createUser(fleet, 'ann');
+  const point = await take();
+  const copy = await restore(point, target.toml);
+  for (const name of ['a', 'b', 'c']) await run(copy, `topics create ${name}`);
+  await createUser(copy, 'tester');
+  await copy.stop();
+  await run(fleet, 'users delete ann');
+  await fleet.stop();
+  expect(namesIn(await restore(point))).not.toContain('ann');
+});
+
+test("a successor's removal applies although its clock is behind its predecessor's points", async () => {
+  const { fleet, target, point: take } = await start('one node', ['stolen', 'truck']);
+  spyOn(fleet.nodes[0].broker.hub.clock, 'now').mockImplementation(() => Date.now() + 3_600_000);
+  await run(fleet, 'topics create later');
+  const point = await take();
+  await fleet.stop();
+  // The check hides a clock that is behind only for an hour.
+  const successor = await restore(point, `[storage]\nclock_check = false\n${target.toml}`);
+  await run(successor, 'devices remove stolen');
+  await successor.stop();
+  const restored = await restore(point);
+  expect([restored.err, namesIn(restored)]).toEqual(['', ['admin', 'truck']]);
+});
 
 test("a copy that has become the real hub keeps its changes in its predecessor's points", async () => {
   const { fleet, copy, before, takeNewer } = await forkLogins('one node');
@@ -273,9 +310,8 @@ test('a removal applies although the clock went back after the point', async () 
   await run(fleet, 'devices remove stolen');
   const source = crashed(target, point);
   await fleet.stop();
-  const [afterCrash, afterStop] = [await restore(source), await restore(point)];
-  expect([disputedIn(afterCrash), afterStop.err]).toEqual([['stolen'], '']);
-  for (const restored of [afterCrash, afterStop]) expect(namesIn(restored)).toEqual(['admin', 'truck']);
+  for (const restored of [await restore(source), await restore(point)])
+    expect([restored.err, namesIn(restored)]).toEqual(['', ['admin', 'truck']]);
 });
 
 test.for(MODES)('a revocation succeeds with a warning while the target is away (%s)', async (mode) => {
