@@ -156,7 +156,7 @@ export class PointTaker {
         timeMs: head.name.timeMs,
         logBytes: head.manifest.logBytes,
       },
-      oldestPointTimeMs: head && this.#upkeep?.oldestPointTimeMs,
+      oldestPointTimeMs: head && this.#upkeep?.oldest?.timeMs,
       ageMs,
       isOverdue: ageMs > 3 * intervalMs + OVERDUE_GRACE_MS,
       error: this.#watch.error ?? this.#error,

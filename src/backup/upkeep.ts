@@ -2,6 +2,7 @@
 import type { Clock } from '../../storage/index.ts';
 import type { BackupConfig } from '../config/backup.ts';
 import type { Generation } from './points/generation.ts';
+import type { PointName } from './points/object-names.ts';
 import { pruneEarlierGenerations } from './points/pruning.ts';
 import type { Repository } from './points/repository.ts';
 import { TargetError } from './targets/index.ts';
@@ -20,7 +21,8 @@ export class Upkeep {
   #prunedAtMs = Number.NEGATIVE_INFINITY;
   #listedAtMs = Number.NEGATIVE_INFINITY;
   #uploadedBytesAtListing = 0;
-  #earlierTimeMs = Number.POSITIVE_INFINITY;
+  /** The oldest point of each earlier generation. */
+  #earlier: readonly PointName[] = [];
 
   constructor(generation: Generation, repository: Repository, clock: Clock) {
     this.#generation = generation;
@@ -29,9 +31,9 @@ export class Upkeep {
   }
 
   /** Includes the hub's earlier generations. Undefined before the first listing. */
-  get oldestPointTimeMs(): number | undefined {
-    const oldest = this.#generation.oldest;
-    return oldest && Math.min(oldest.timeMs, this.#earlierTimeMs);
+  get oldest(): PointName | undefined {
+    const own = this.#generation.oldest;
+    return own && this.#earlier.reduce((a, b) => (b.timeMs < a.timeMs ? b : a), own);
   }
 
   /** Takes at most half an interval, and ends early once `isPointWanted`. */
@@ -65,7 +67,8 @@ export class Upkeep {
       !isMetered(config) ||
       nowMs - this.#listedAtMs > config.keepMs ||
       uploadedBytes - this.#uploadedBytesAtListing >=
-        UPLOADED_BYTES_PER_LISTED_OBJECT * (generation.stored?.objects ?? 0);
+        UPLOADED_BYTES_PER_LISTED_OBJECT * (generation.stored?.objects ?? 0) ||
+      (await this.#hasLostOldest());
     if (listsAll) {
       await generation.list();
       this.#listedAtMs = nowMs;
@@ -76,7 +79,7 @@ export class Upkeep {
     try {
       await generation.prune(config.keepMs).finally(async () => {
         if (listsAll)
-          this.#earlierTimeMs = await pruneEarlierGenerations(
+          this.#earlier = await pruneEarlierGenerations(
             this.#repository,
             generation,
             this.#finishedGenerations,
@@ -87,6 +90,17 @@ export class Upkeep {
       if (error instanceof TargetError) return error;
       throw error;
     }
+  }
+
+  /** As after `backups delete`. A listing can be days away. */
+  async #hasLostOldest(): Promise<boolean> {
+    const { oldest } = this;
+    if (oldest === undefined) return false;
+    const { target, signal } = this.#repository;
+    return target.get(oldest.key, { offset: 0, length: 1 }, signal).then(
+      () => false,
+      (error: unknown) => error instanceof TargetError && error.code === 'missing',
+    );
   }
 }
 

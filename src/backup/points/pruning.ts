@@ -92,21 +92,21 @@ function firstFrom(numbers: readonly number[], min: number): number {
 /**
  * Reduces the hub's earlier generations to their newest points, once their own `keep` has passed both in the hub's uptime and
  * on the target's clock. The newest point stays, because an idle hub looks the same as one that no longer exists.
- * Returns the time of their oldest remaining point, or infinity.
+ * Returns the oldest remaining point of each.
  * @param finished the keys of newest points whose generations need no more work; this function adds to it
  */
 export async function pruneEarlierGenerations(
   repository: Repository,
   own: { readonly id: string; readonly uptimeMs: number },
   finished: Set<string>,
-): Promise<number> {
+): Promise<PointName[]> {
   const generations = byGeneration(await repository.listPoints());
   const nowMs = generations.get(own.id)?.at(-1)?.modifiedMs;
-  const oldestTimes = new Map<string, number>();
+  const oldest = new Map<string, PointName>();
   for (const [generation, points] of generations) {
     const newest = points.at(-1)!;
     if (nowMs === undefined || generation === own.id || hubTagOf(generation) !== hubTagOf(own.id)) continue;
-    oldestTimes.set(generation, points[0]!.timeMs);
+    oldest.set(generation, points[0]!);
     if (finished.has(newest.key)) continue;
     try {
       const manifest = await repository.readManifest(newest);
@@ -118,14 +118,14 @@ export async function pruneEarlierGenerations(
         lostPack(inventory, catalog) !== undefined || (await hasReport(repository, generation));
       const expired = points.slice(0, -1).filter(({ sequence }) => sequence !== manifest.lastComplete);
       if (!isForked(points) && !isDamaged) await prunePoints(inventory, catalog, expired);
-      oldestTimes.set(generation, inventory.oldest!.timeMs);
+      oldest.set(generation, inventory.oldest!);
     } catch (error) {
       // A generation that is damaged or has another key is left to the operator.
       if (!(error instanceof BackupError)) throw error;
     }
     finished.add(newest.key);
   }
-  return Math.min(...oldestTimes.values());
+  return [...oldest.values()];
 }
 
 /** Whether `backups verify` has reported damage that no hub has repaired. */

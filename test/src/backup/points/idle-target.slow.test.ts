@@ -117,6 +117,17 @@ it('counts earlier generations and pruning in the oldest time', async () => {
   expect(node.status.oldestPointTimeMs).toBe(await oldestListed());
 });
 
+it('notices within an hour that the oldest point was deleted from a bucket', async () => {
+  const server = await startMockS3();
+  const { node, write } = await startOnS3(server);
+  const { lastPoint, oldestPointTimeMs } = await write(['x']);
+  expect(oldestPointTimeMs).toBeLessThan(lastPoint.timeMs);
+  for (const key of server.objects.keys())
+    if (/points\/.*\/0000000001-/.test(key)) server.objects.delete(key);
+  node.clock.skip(60 * MINUTE_MS);
+  expect(await node.attempt()).toMatchObject({ state: 'ok', oldestPointTimeMs: lastPoint.timeMs });
+});
+
 it('says that a hub has no backup, which is no problem', async () => {
   const node = await new BackedUpHub('').start();
   expect(await run(`status --admin ${node.hub.adminUrl}`)).toMatchObject({
