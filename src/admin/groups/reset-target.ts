@@ -44,7 +44,9 @@ export function readResetTarget(to: string, nowMs: number): ResetTarget {
 
 export const partitionRequest = count
   .optional()
-  .meta({ description: 'Resets only this partition of each topic. `offset:N` needs exactly one partition.' });
+  .meta({
+    description: 'Resets only this partition of each topic. An offset above 0 needs exactly one partition.',
+  });
 
 /**
  * Applies {@link partitionRequest}. Each partition has its own offsets, so `offset:N` would skip records in the others.
@@ -60,7 +62,7 @@ export function narrowToPartition(
     throw new AdminError('not_found', `the selected topics have no partition ${number}`, {
       field: 'partition',
     });
-  if (target.kind === 'offset' && selected.length > 1)
+  if (target.kind === 'offset' && target.count > 0 && selected.length > 1)
     throw new AdminError(
       'invalid_request',
       `offset:${target.count} needs exactly one partition, but ${selected.length} are selected`,

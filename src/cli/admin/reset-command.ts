@@ -22,7 +22,7 @@ interface ResetSubject {
 export function partitionOption(): Option {
   return new Option(
     '-p, --partition <number>',
-    'partition to reset (default: all; offset:N needs exactly one)',
+    'partition to reset (default: all; an offset above 0 needs exactly one)',
   ).argParser(parseInteger);
 }
 

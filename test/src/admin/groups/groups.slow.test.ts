@@ -27,6 +27,7 @@ const committed = async (group: string) => {
 
 it.each([
   ['earliest', [2, 0]],
+  ['offset:0', [2, 0]],
   ['latest', [10, 10]],
   ['shift:3', [8, 8]],
   ['shift:-100', [2, 0]],
