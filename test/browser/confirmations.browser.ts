@@ -123,6 +123,15 @@ it('only previews a reset on Enter, and resets partitions without a commit too',
   expect(await committed()).toEqual([2]);
   await ui.confirm('Apply reset');
   expect(await committed()).toEqual([0, 0, 0]);
+
+  await ui.click('Reset offsets');
+  await ui.fill({ 'Reset to': 'offset', Value: '1' });
+  await ui.click('Preview');
+  await ui.sees('needs exactly one partition, but 3 are selected');
+  await ui.fill({ Partition: '0' });
+  await ui.click('Preview');
+  await ui.confirm('Apply reset');
+  expect(await committed()).toEqual([1, 0, 0]);
 });
 
 it('asks before a message creates a topic', async () => {

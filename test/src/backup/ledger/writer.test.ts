@@ -5,6 +5,7 @@ import { applyLogins } from '../../../../src/backup/ledger/restore-logins.ts';
 import { LedgerWriter } from '../../../../src/backup/ledger/writer.ts';
 import { openRepository } from '../../../../src/backup/open-repository.ts';
 import { openMetaStore } from '../../../../storage/index.ts';
+import { SkippingClock } from '../../../helpers/clocks.ts';
 import { eventually } from '../../../helpers/wait.ts';
 import { SeededRandom } from '../../../simulation/random.ts';
 import { HOUR_MS, MemoryTarget, newDirectory, URL } from '../points/fixture.ts';
@@ -20,13 +21,13 @@ async function open() {
   onTestFinished(() => metaStore.close());
   const repository = openRepository({ url: URL });
   const warnings: (string | undefined)[] = [];
-  function start(nodeId = 1) {
+  function start(nodeId = 1, clock = target.clock) {
     const stopping = new AbortController();
     const writer = new LedgerWriter({
       metaStore,
       clusterId: 'hub',
       nodeId,
-      clock: target.clock,
+      clock,
       random: { uuid: randomUUID },
       signal: stopping.signal,
       repository: () => repository,
@@ -49,7 +50,7 @@ async function open() {
     const { logins, doubt } = await findLatestLogins(repository, point);
     expect([doubt, logins]).toEqual([undefined, loginsOf(await metaStore.list(''))]);
   }
-  return { target, metaStore, start, expectCurrent, warnings };
+  return { target, metaStore, repository, start, expectCurrent, warnings };
 }
 
 test('three nodes that restart keep the copy current, with at most two objects each', async () => {
@@ -70,6 +71,23 @@ test('three nodes that restart keep the copy current, with at most two objects e
   await Promise.all(writers.map((writer) => writer.store()));
   expect(target.keys().length).toBeLessThanOrEqual(6);
   expect(target.byteSize).toBeLessThan(6000);
+});
+
+test('a deletion applies although the node that has stored it last has a slow clock', async () => {
+  const { target, metaStore, repository, start } = await open();
+  const slowClock = new SkippingClock();
+  target.clock.skip(HOUR_MS);
+  const [coordinator, slow] = [start(1), start(2, slowClock)];
+  await metaStore.transact({ put: [user('ann')] });
+  const point = {
+    clusterId: 'hub',
+    logins: await coordinator.store(),
+    createdAt: new Date(target.clock.now()).toISOString(),
+    ownLogins: loginsOf(await metaStore.list('')),
+  };
+  await metaStore.transact({ delete: [user('ann').key] });
+  await Promise.all([coordinator.store(), slow.store()]);
+  expect(await findLatestLogins(repository, point)).toMatchObject({ logins: new Map(), doubt: undefined });
 });
 
 test('the objects of a node that has left are deleted', async () => {
