@@ -230,7 +230,7 @@ it.each([
   ['with only another time', 'trucks/1', { list: [{ made: TIME_MS - DAY_MS }] }, '2026-01-02'],
   ['whose first rule has no time', 'trucks/plain', { list: [{ t: TIME_MS - DAY_MS }] }, '2026-01-02'],
   ['without a rule', 'ships/1', { list: [{ t: TIME_MS - DAY_MS }] }, '2026-01-02'],
-  ['without an MQTT topic', undefined, { list: [{ t: TIME_MS - DAY_MS }] }, '2026-01-02'],
+  ['of another Kafka topic', undefined, { list: [{ t: TIME_MS - DAY_MS }] }, '2026-01-02'],
 ])('dates a reading %s', (_, mqttTopic, payload, day) => {
   const { files, add } = filesFor(TRUCKS, [{ match: 'trucks/plain' }, TRUCK_RULE]);
   expect(add([sinkRecord(0, JSON.stringify(payload), { mqttTopic })])).toBe(1);

@@ -23,6 +23,7 @@ import { filesOf, rowsOf } from '../../../helpers/parquet-files.ts';
 import { eventually } from '../../../helpers/wait.ts';
 import { startLink, startMockS3 } from '../../backup/targets/s3-servers.ts';
 import { captureCommand } from '../../cli/run-command.ts';
+import { startReloadable } from '../../lifecycle/reloadable-hub.ts';
 import { publish, reloadSinks, untilView, viewOf } from './sink-hub.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
@@ -293,6 +294,35 @@ it('dates rows by a reloaded [[readings]] rule, and repeats none of an interrupt
   expect(await command('sinks test late')).toContain('date is that of "at" for late/+, and otherwise its');
 });
 
+it("dates a record without an MQTT topic by the rule for its topic's name, as history does", async () => {
+  mkdirSync(lakeOf('keyless'));
+  const sink = tomlOf('keyless', 'columns = [{ name = "at", from = "value.t", type = "timestamp" }]');
+  const hub = await startReloadable(STATE_TOML + sink);
+  await hub.reload(`${STATE_TOML}${sink}[[readings]]\nmatch = "keyless/#"\ntime = "t"`);
+  const time = new Date(Date.now() - 2 * 86_400_000).toISOString();
+  const day = time.slice(0, 10);
+  await publish(hub.broker.hub, 'keyless', [JSON.stringify({ t: time, v: 21 })]);
+  expect(await command('series keyless --field v --from -7d --format csv', hub)).toContain(`v,${day}`);
+  await command('sinks flush keyless', hub);
+  expect(await rowsOf(lakeOf('keyless'), 'keyless')).toMatchObject([{ date: day }]);
+});
+
+it('passes tests that overlap, and stays up', async () => {
+  await write('twice', '1');
+  await run('twice');
+  await flush('twice');
+  // A whole test runs between the two writes of another.
+  const { put } = DirectoryTarget.prototype;
+  let inner = '';
+  vi.spyOn(DirectoryTarget.prototype, 'put').mockImplementationOnce(async function (...parameters) {
+    await put.apply(this, parameters);
+    inner = await command('sinks test twice');
+  });
+  const outer = await command('sinks test twice');
+  for (const output of [inner, outer]) expect(output).toContain('is writable');
+  expect(viewOf(node.broker, 'twice')).toMatchObject({ state: 'running', failures: 0 });
+});
+
 it('refuses an S3 server that ignores or rejects conditional writes', async () => {
   const link = await startLink((await startMockS3()).endpoint);
   await write('loose', '1');
@@ -443,5 +473,5 @@ it('warns of compaction and of a short retention, and leaves nothing behind', as
   expect(await command('sinks test risky')).toMatch(
     /compaction can remove records of "risky-a" while.*retention can remove records of "risky-b" while/s,
   );
-  expect(globSync('_polylog/test', { cwd: lakeOf('risky') })).toEqual([]);
+  expect(globSync('_polylog/test*', { cwd: lakeOf('risky') })).toEqual([]);
 });

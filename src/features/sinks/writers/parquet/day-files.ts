@@ -77,7 +77,7 @@ export class DayFiles {
     };
     for (const record of records) {
       recordCount++;
-      this.#days.moveTo(record);
+      this.#days.moveTo(record, source);
       this.#rows.forEach(record, source, onRow);
     }
     if (isRehearsal) return rowCount;

@@ -2,7 +2,7 @@
 import { matchesFilter } from '../../../../../protocols/mapping/topic-filter.ts';
 import type { ParquetDayRule } from '../../../../../protocols/port/index.ts';
 import { EARLINESS_MS } from '../../../../../protocols/records/reading-time.ts';
-import type { SinkRecord } from '../../writer.ts';
+import type { SinkRecord, SourcePartition } from '../../writer.ts';
 import type { Cell } from './cells.ts';
 import { type FileColumn, fileColumnsOf, type Layout, UNITS_PER_MS } from './columns.ts';
 
@@ -21,13 +21,12 @@ export class RowDays {
     this.#columns = fileColumnsOf(layout);
   }
 
-  /** Precedes the rows of each record. */
-  moveTo({ timestampMs, arrivalMs = timestampMs, mqttTopic }: SinkRecord): void {
+  /** Precedes the rows of each record. As in history, one without an MQTT topic has its Kafka topic's name. */
+  moveTo({ timestampMs, arrivalMs = timestampMs, mqttTopic }: SinkRecord, source: SourcePartition): void {
     // A device whose clock is not set, or is far ahead, would hide its readings in a day that nobody queries.
     const isPlausible = timestampMs >= EARLIEST_MS && timestampMs <= arrivalMs + DAY_MS;
     this.#recordMs = isPlausible ? timestampMs : arrivalMs;
-    this.#rule =
-      mqttTopic === undefined ? undefined : this.#rules.find(({ match }) => matchesFilter(match, mqttTopic));
+    this.#rule = this.#rules.find(({ match }) => matchesFilter(match, mqttTopic ?? source.topic));
   }
 
   /** The days since 1970. */

@@ -1,5 +1,5 @@
 // The Parquet writer, which stores each record exactly once in a directory or in S3. See README.md.
-import { hash } from 'node:crypto';
+import { hash, randomUUID } from 'node:crypto';
 import type { ParquetTarget, SinkTestRecord } from '../../../../../protocols/port/index.ts';
 import { DATE_MS_MAX } from '../../../../../storage/base/time-text.ts';
 import type { Cursor } from '../../cursor-table.ts';
@@ -108,7 +108,7 @@ export class ParquetWriter implements SinkWriter {
   }
 
   async test(signal: AbortSignal): Promise<string> {
-    const isClaimed = await this.#archive.test(this.#isKnown, 'test', signal);
+    const isClaimed = await this.#archive.test(this.#isKnown, `test-${randomUUID()}`, signal);
     const { url, layout } = this.#archive;
     return [
       `${url} is writable, and ${isClaimed ? 'belongs to this sink' : 'no other sink uses it'}.`,
