@@ -87,6 +87,7 @@ const CONDITIONS: Record<string, string> = {
   'group-idle':
     'A group has lag, no members and no commit in the last 15 s. Delete a group that is no longer used',
   'devices-silent': 'Devices are [silent](../operations/devices.md#silent-devices)',
+  'silence-pattern-unused': 'A pattern of `mqtt.silent_after` matches no added device',
   'silence-check-suspended': 'No device becomes silent now. The message has the cause',
   'last-values-full':
     'The index of [last values](../guides/history.md#the-index) has no room for some topics',

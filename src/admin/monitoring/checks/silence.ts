@@ -1,6 +1,6 @@
 // Checks of `mqtt.silent_after`.
 import { UPGRADE_ADVICE } from '../../../../protocols/cluster/feature-level.ts';
-import type { SilenceSuspension, SilentDevices } from '../../../../protocols/port/index.ts';
+import type { SilenceLimit, SilenceSuspension, SilentDevices } from '../../../../protocols/port/index.ts';
 import { askOtherNodes } from '../../http/nodes.ts';
 import { largest } from '../../http/ranking.ts';
 import type { AdminTarget } from '../../http/target.ts';
@@ -18,9 +18,16 @@ const SUSPENSIONS: Readonly<Record<SilenceSuspension, string>> = {
   'feature-level': `it needs a higher feature level; ${UPGRADE_ADVICE}`,
 };
 
-/** One problem for the whole cluster. */
+/** One problem of each kind for the whole cluster. */
 export async function* silentDevices({ hub, messaging }: AdminTarget): AsyncGenerator<Problem> {
   if (hub.settings.silenceLimits === undefined) return;
+  const unused = unusedPatterns(hub.settings.silenceLimits, hub.users.devices.added.keys());
+  if (unused.length > 0)
+    yield warning(
+      'silence-pattern-unused',
+      `patterns of mqtt.silent_after that match no added device: ${unused.length}, such as ${JSON.stringify(unused[0])}. Correct or delete them`,
+      pageLink('devices'),
+    );
   const { replies } = await askOtherNodes<SilentDevices>(hub, SILENT_DEVICES_METHOD, null);
   const nodes = replies.map(({ reply }) => reply).concat(messaging?.devices.silent() ?? []);
   const count = nodes.reduce((sum, node) => sum + node.count, 0);
@@ -35,6 +42,20 @@ export async function* silentDevices({ hub, messaging }: AdminTarget): AsyncGene
     `devices without a reading within mqtt.silent_after: ${count}, such as ${JSON.stringify(example.name)}. To list them, run: polylog devices list --state silent`,
     pageLink('devices', { state: 'silent' }),
   );
+}
+
+/** A mistyped pattern would leave its devices unwatched. An exemption, or a hub without devices, hides no silence. */
+function unusedPatterns(limits: readonly SilenceLimit[], names: Iterable<string>): string[] {
+  const unused = new Set(limits.flatMap(({ pattern, limitMs }) => (limitMs === undefined ? [] : pattern)));
+  const lengths = new Set(unused.values().flatMap((each) => (each.endsWith('*') ? [each.length - 1] : [])));
+  let hasDevices = false;
+  for (const name of names) {
+    hasDevices = true;
+    unused.delete(name);
+    for (const length of lengths) unused.delete(`${name.slice(0, length)}*`);
+    if (unused.size === 0) break;
+  }
+  return hasDevices ? [...unused] : [];
 }
 
 export function* suspendedSilenceCheck({ target: { messaging } }: CheckContext): Generator<Problem> {

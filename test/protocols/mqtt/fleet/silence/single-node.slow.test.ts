@@ -54,6 +54,16 @@ async function startSite(toml = tomlWith(LIMITS)) {
   });
 }
 
+test('reports a pattern that matches no device, once the hub has devices', async () => {
+  const site = await startSite(tomlWith('{ "frige-*" = "15m", "*" = "2d", "pump" = "1h", "old" = "never" }'));
+  const problems = () => problemsOf(site, 'silence-pattern-unused');
+  expect(await problems()).toEqual([]);
+  await site.add('fridge-7', 'pump');
+  expect(await problems()).toEqual([expect.stringContaining('1, such as "frige-*"')]);
+  await site.reload(tomlWith('{ "fridge-*" = "15m", "fridge-7" = "1h" }'));
+  expect(await problems()).toEqual([]);
+});
+
 test('finds the devices without readings, and only those', async () => {
   const site = await startSite();
   const quiet = ['truck-parked', 'truck-slow-1', 'truck-removed', 'other'];
