@@ -143,6 +143,7 @@ it('skips malformed readings, and those of a wrong clock', async () => {
   }));
   await admin.publishAsync('readings/odd', JSON.stringify(inIso), { qos: 1 });
   expect(await alarmsOf('odd')).toEqual(['warm 0-10']);
+  await program.waitFor(/readings\/odd: unusable reading/);
 });
 
 it('shows customers only their own alarms', async () => {
