@@ -42,11 +42,9 @@ export function readResetTarget(to: string, nowMs: number): ResetTarget {
   return target;
 }
 
-export const partitionRequest = count
-  .optional()
-  .meta({
-    description: 'Resets only this partition of each topic. An offset above 0 needs exactly one partition.',
-  });
+export const partitionRequest = count.optional().meta({
+  description: 'Resets only this partition of each topic. An offset above 0 needs exactly one partition.',
+});
 
 /**
  * Applies {@link partitionRequest}. Each partition has its own offsets, so `offset:N` would skip records in the others.
@@ -66,7 +64,10 @@ export function narrowToPartition(
     throw new AdminError(
       'invalid_request',
       `offset:${target.count} needs exactly one partition, but ${selected.length} are selected`,
-      { field: 'partition', hint: 'select a topic and a partition, or reset to earliest, latest or a time' },
+      {
+        field: 'partition',
+        hint: 'select a topic and a partition (--topic, --partition), or reset to earliest, latest or a time',
+      },
     );
   return selected;
 }

@@ -113,7 +113,7 @@ export async function restore(
     );
     if (logins?.isRolledBack)
       io.err(
-        'warning: the logins are those of the backup. Repeat each later revocation that was no mistake, before clients can reach the hub. To return a removed device to devices.csv, run polylog devices readmit NAME --force.\n',
+        'warning: the logins are those of the backup. Repeat each later revocation that was no mistake, before clients can reach the hub. Run polylog devices readmit NAME --force for each device that was removed by mistake, and then polylog devices remove --repeat.\n',
       );
     else if (logins?.doubt !== undefined) {
       io.err(`warning: later changes to users, tokens and rules may be missing: ${logins.doubt}.\n`);

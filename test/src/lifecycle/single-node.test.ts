@@ -12,9 +12,7 @@ async function deleteDuringStartup() {
   const closeSteps: (() => Promise<void>)[] = [];
   const environment = { clock: SYSTEM_CLOCK, random: SYSTEM_RANDOM, log: new TestLog() };
   const config = configOf(temporaryDirectory(), []);
-  const node = await openSingleNode(config, environment, (_name, step) =>
-    closeSteps.unshift(step),
-  );
+  const node = await openSingleNode(config, environment, (_name, step) => closeSteps.unshift(step));
   const close = async (): Promise<void> => {
     for (const step of closeSteps.splice(0)) await step();
   };

@@ -88,7 +88,7 @@ export class Archive {
   missing(what: string): TargetOutage {
     return new TargetOutage(
       `${this.url} no longer has ${what} in ${STATE_FOLDER}/. Mount its file system, or put that folder back. ` +
-        `If it was deleted on purpose, run \`polylog sinks reset ${this.#context.sink.name}\` to say where to continue.`,
+        `If it was deleted on purpose, run \`polylog sinks reset ${this.#context.sink.name} --to TARGET\` to say where to continue.`,
     );
   }
 
