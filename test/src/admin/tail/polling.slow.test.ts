@@ -62,7 +62,13 @@ it('ends if all new records have been deleted', async () => {
 });
 
 it('ends after a compaction has removed the last records', async () => {
-  const config = { 'cleanup.policy': 'compact', 'delete.retention.ms': '0', 'segment.ms': '100' };
+  const config = {
+    'cleanup.policy': 'compact',
+    'delete.retention.ms': '0',
+    'segment.ms': '100',
+    // A tombstone in a segment of its own would stay below the default ratio.
+    'min.cleanable.dirty.ratio': '0',
+  };
   await createTopic(node, 'states', { replicationFactor: 1, assignments: [[2]], config });
   await cluster.settled();
   for (const record of [{ key: 'kept', value: '1' }, { key: 'gone', value: '1' }, { key: 'gone' }])
