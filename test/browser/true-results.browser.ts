@@ -70,6 +70,18 @@ it('names the open transaction in a search, a plot and a tail, and links to it',
   await ui.page.getByText(HELD).waitFor({ state: 'detached' });
 });
 
+it("names the open transaction in the topic tree and among a device's messages", async () => {
+  await site.api('topics', { topic: 'yard', partitions: 1 });
+  const transaction = await begin('yard');
+  const crane = await site.mqtt('crane');
+  await crane.publishAsync('yard/crane', 'up', { qos: 1 });
+  await ui.open('mqtt');
+  await ui.sees(HELD, ui.card('Topics and their last values'));
+  await ui.open('devices', { id: 'crane' });
+  await ui.sees(HELD, ui.card('Messages from the device'));
+  await transaction.abort();
+});
+
 it('lists the last records to arrive, also with a filter that must search further back', async () => {
   await site.api('topics', { topic: 'late', partitions: 2 });
   await send('late', 120, () => ({ partition: 0, value: 'hit' }));
@@ -113,6 +125,8 @@ it.each([{ seek: 'last' }, { seek: 'offset' }, { live: '1' }])(
     await send(topic, 5);
     await ui.click('Download CSV');
     await ui.sees('was deleted and created again');
+    await ui.click('0:4');
+    await ui.sees('was deleted and created again', ui.page.getByRole('dialog'));
   },
 );
 

@@ -13,7 +13,7 @@ import type { AdminTarget } from '../http/target.ts';
 import { chargeWrite } from '../http/write-quota.ts';
 import { requireMessaging } from '../mqtt/mqtt-admin.ts';
 import { takePayload } from '../mqtt/publish.ts';
-import { requirePlainFilter } from '../records/mqtt-topic.ts';
+import { partitionsOf, requirePlainFilter } from '../records/mqtt-topic.ts';
 import { filtersOf, isGroup, requireCommandTopic, storageOf } from './addresses.ts';
 import { newCommandId } from './command-id.ts';
 import type { CommandWriter } from './command-writer.ts';
@@ -32,7 +32,6 @@ import {
   removedSince,
   unknownTarget,
 } from './recipients.ts';
-import { partitionsOf } from './scan-newest.ts';
 import { type CommandStatus, MISSING_DEFAULT, type NewCommandBody } from './schemas.ts';
 import { arrivalMsOf, type StoredCommand } from './stored-command.ts';
 import { Tally } from './tally.ts';

@@ -9,11 +9,12 @@ import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireMessaging } from '../mqtt/mqtt-admin.ts';
 import { payloadPreviewSchema, previewOfValue } from '../mqtt/payload-preview.ts';
+import { partitionsOf } from '../records/mqtt-topic.ts';
 import { filtersOf, isGroup } from './addresses.ts';
 import { CommandRequest } from './command-request.ts';
 import { LogScanner, requireCurrent } from './log-scan.ts';
 import { groupNames, mayFollow } from './recipients.ts';
-import { partitionsOf, scanNewest } from './scan-newest.ts';
+import { scanNewest } from './scan-newest.ts';
 import { newCommandSchema } from './schemas.ts';
 import { RECEIPT_PROPERTY, readCommand } from './stored-command.ts';
 

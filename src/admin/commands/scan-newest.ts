@@ -1,6 +1,7 @@
 // Searches the log backwards for the newest records of some MQTT topics, within a budget of bytes and time.
 import type { Hub, Partition, RecordCursor } from '../../../protocols/port/index.ts';
 import { AdminError } from '../http/errors.ts';
+import { partitionsOf } from '../records/mqtt-topic.ts';
 import { type LogScanner, SHORT_RANGE } from './log-scan.ts';
 
 const BYTES_MAX = 32 * 1024 * 1024;
@@ -45,10 +46,4 @@ export async function scanNewest(hub: Hub, scanner: LogScanner, search: NewestSe
   } finally {
     deadline.cancel();
   }
-}
-
-/** All partitions of the filters' topics, because a producer may have chosen any. */
-export function partitionsOf({ mapping, topics }: Hub, filters: readonly string[]): Partition[] {
-  const names = new Set(filters.flatMap((filter) => mapping.topicsFor(filter).map(({ topic }) => topic)));
-  return [...names].flatMap((name) => topics.get(name)?.partitions ?? []);
 }

@@ -2,9 +2,9 @@
 import type { Hub, Partition } from '../../../protocols/port/index.ts';
 import type { DeviceFilters } from '../../hub/erasures/device-filters.ts';
 import { LogScanner, requireCurrent } from '../commands/log-scan.ts';
-import { partitionsOf } from '../commands/scan-newest.ts';
 import { AdminError } from '../http/errors.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { partitionsOf } from '../records/mqtt-topic.ts';
 import { delayedOfDevices } from './delayed.ts';
 import { type HistoryScope, historyFilters } from './history-filters.ts';
 

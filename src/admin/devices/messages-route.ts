@@ -8,9 +8,10 @@ import { errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { readDevice } from '../mqtt/devices.ts';
 import { clientParams, requireMqttAdmin } from '../mqtt/mqtt-admin.ts';
+import { heldBackFor, heldBackSchema } from '../records/held.ts';
 import { RequestReader } from '../records/reader.ts';
 import { deliverySchema, findDeliveries } from './deliveries.ts';
-import { findPublished, MESSAGES_MAX, messageSchema } from './published.ts';
+import { findPublished, knownFilters, MESSAGES_MAX, messageSchema } from './published.ts';
 
 const SCANS_MAX = 16;
 
@@ -18,6 +19,7 @@ const messagesSchema = z
   .strictObject({
     items: z.array(messageSchema).meta({ description: `Up to ${MESSAGES_MAX} messages from the device.` }),
     next: z.null(),
+    isHeldBack: heldBackSchema,
     deliveries: z.array(deliverySchema).meta({ description: 'Messages to the device.' }),
     deliveriesPartial: z.boolean().meta({ description: 'Whether a node or a part of the log is left out.' }),
   })
@@ -61,7 +63,8 @@ export function deviceMessagesRoute(server: HttpServer, target: AdminTarget, lim
           query.direction === 'from-device'
             ? { deliveries: [], deliveriesPartial: false }
             : await findDeliveries(target, newSearch());
-        return { items, next: null, ...sent };
+        const filters = knownFilters(hub, { clientId: params.client, lastPublished });
+        return { items, next: null, isHeldBack: heldBackFor(hub, principal, filters), ...sent };
       } finally {
         release();
       }

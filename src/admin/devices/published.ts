@@ -76,7 +76,10 @@ export async function findPublished(hub: Hub, search: Search): Promise<Published
     .map(([, message]) => message);
 }
 
-function knownFilters({ settings, users }: Hub, { clientId, lastPublished }: Search): string[] {
+export function knownFilters(
+  { settings, users }: Hub,
+  { clientId, lastPublished }: Pick<Search, 'clientId' | 'lastPublished'>,
+): string[] {
   const topics = deviceTopicsOf(settings);
   const own = users.devices.added.has(clientId)
     ? [...topics.filters('readings', clientId), ...topics.filters('status', clientId)]

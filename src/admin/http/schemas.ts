@@ -88,3 +88,7 @@ export const optionalQueueFields = z.strictObject(queueFields).partial().shape;
 export const createTopicQuery = z.object({
   createTopic: booleanQuery('With false, a missing Kafka topic gives `not_found` instead of being created.'),
 });
+
+export const topicIdQuery = z.string().max(64).optional().meta({
+  description: 'Gives `precondition_failed` if the topic was created again, with another ID.',
+});

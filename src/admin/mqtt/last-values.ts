@@ -27,6 +27,7 @@ import { ConcurrencyLimit, type RequestLimits } from '../http/request-limits.ts'
 import { memoryOf } from '../http/request-memory.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { heldBackFor, heldBackSchema } from '../records/held.ts';
 import { RequestReader } from '../records/reader.ts';
 import { requireMessaging } from './mqtt-admin.ts';
 
@@ -65,6 +66,7 @@ const pageSchema = z
     next: z.string().nullable().meta({ description: 'Cursor of the next page; null on the last one.' }),
     isPartial: z.boolean(),
     partialReason: partialReasonSchema,
+    isHeldBack: heldBackSchema,
   })
   .meta({ id: 'MqttLastValuePage', description: 'A page of last values, by topic.' });
 
@@ -189,6 +191,7 @@ export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits:
           next: nextCursor({ names: page.map(({ topic }) => topic), hasMore: found.length > page.length }),
           isPartial: partialReason !== null,
           partialReason,
+          isHeldBack: heldBackFor(target.hub, principal, [filter]),
         };
       } finally {
         release();

@@ -10,6 +10,7 @@ import { admitRead } from '../http/read-quota.ts';
 import { ConcurrencyLimit, type RequestLimits } from '../http/request-limits.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { heldBackFor, heldBackSchema } from '../records/held.ts';
 import { RequestReader } from '../records/reader.ts';
 import { partialReasonSchema } from './last-values.ts';
 import { findRetained, requireMqttAdmin } from './mqtt-admin.ts';
@@ -61,6 +62,7 @@ const levelSchema = z
       .boolean()
       .meta({ description: 'Whether some partitions or retained messages were not searched.' }),
     partialReason: partialReasonSchema,
+    isHeldBack: heldBackSchema,
   })
   .meta({ id: 'MqttTopicLevel', description: 'A page of child topics, by name.' });
 
@@ -142,7 +144,9 @@ export function topicTreeRoute(server: HttpServer, target: AdminTarget, limits: 
       );
       quota.charge(sizes.reduce((sum, size) => sum + size, 0));
       const partialReason = isRead ? (gap ?? null) : 'unavailable';
-      return { items, next: page.next, partial: partial || !isRead, partialReason };
+      const filter = query.parent === undefined ? '#' : `${query.parent}/#`;
+      const isHeldBack = heldBackFor(target.hub, principal, [filter]);
+      return { items, next: page.next, partial: partial || !isRead, partialReason, isHeldBack };
     },
   });
 }

@@ -8,9 +8,22 @@ import { AdminError } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
 import { admitRead } from '../http/read-quota.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
-import { batchSchema, errorResponses, offsetParam, partitionParam, topicParam } from '../http/schemas.ts';
+import {
+  batchSchema,
+  errorResponses,
+  offsetParam,
+  partitionParam,
+  topicIdQuery,
+  topicParam,
+} from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { offsetRangeHint, rejectionError, requireCurrentTopic, requirePartition } from '../topics/errors.ts';
+import {
+  offsetRangeHint,
+  rejectionError,
+  requireCurrentTopic,
+  requirePartition,
+  requireTopicId,
+} from '../topics/errors.ts';
 import { encodingQueries, recordJson, recordSchema } from './json.ts';
 import { mqttTopicMember } from './mqtt-topic.ts';
 import { RequestReader } from './reader.ts';
@@ -27,7 +40,14 @@ export function recordRoute(server: HttpServer, target: AdminTarget, limits: Req
   server.get('/api/v1/topics/:topic/records/:partition/:offset', {
     config: {
       role: 'user',
-      errorCodes: ['not_found', 'too_many_requests', 'quota_exceeded', 'storage', 'not_ready'],
+      errorCodes: [
+        'not_found',
+        'precondition_failed',
+        'too_many_requests',
+        'quota_exceeded',
+        'storage',
+        'not_ready',
+      ],
     },
     schema: {
       operationId: 'getRecord',
@@ -40,6 +60,7 @@ export function recordRoute(server: HttpServer, target: AdminTarget, limits: Req
       }),
       querystring: z.strictObject({
         as: z.enum(['value', 'key']).optional().meta({ description: 'Returns raw bytes; 204 if null.' }),
+        topicId: topicIdQuery,
         ...encodingQueries,
       }),
       response: {
@@ -59,10 +80,9 @@ export function recordRoute(server: HttpServer, target: AdminTarget, limits: Req
       requireAccess(hub.access, principal, 'read', 'topic', params.topic);
       const quota = admitRead(hub, principal);
       reply.raw.once('close', limits.singleReads.acquire(principal));
-      const partition = requirePartition(
-        await requireCurrentTopic(hub, params.topic, params.partition),
-        params.partition,
-      );
+      const topic = await requireCurrentTopic(hub, params.topic, params.partition);
+      requireTopicId(topic, query.topicId);
+      const partition = requirePartition(topic, params.partition);
       const decoder = await openDecoder(target, request, params.topic, query);
       const reader = new RequestReader(hub, limits, request, reply.raw);
       const range = await readRangeAt(reader, partition, params.offset);

@@ -17,9 +17,9 @@ import { type HttpServer, sendStream } from '../http/http-server.ts';
 import { admitRead, metered } from '../http/read-quota.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
 import { memoryOf } from '../http/request-memory.ts';
-import { errorResponses, integerQuery, partitionsQuery, topicParam } from '../http/schemas.ts';
+import { errorResponses, integerQuery, partitionsQuery, topicIdQuery, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { requireCurrentTopic, requirePartition, selectPartitions } from '../topics/errors.ts';
+import { requireCurrentTopic, requirePartition, requireTopicId, selectPartitions } from '../topics/errors.ts';
 import { type RecordSelection, readRecordCursor } from './cursor.ts';
 import { decodedFieldCondition, fieldCondition } from './field-condition.ts';
 import { headerCondition, RecordFilter, type TopicCondition } from './filter.ts';
@@ -91,9 +91,7 @@ const recordsQuery = z.strictObject({
   order: z.enum(['timestamp', 'arrival']).optional().meta({
     description: 'How the partitions are merged. Default: timestamp.',
   }),
-  topicId: z.string().max(64).optional().meta({
-    description: 'Gives `precondition_failed` if the topic was created again, with another ID.',
-  }),
+  topicId: topicIdQuery,
   partition: partitionsQuery,
   limit: z
     .string()
@@ -174,10 +172,7 @@ export function recordRoutes(
         release();
       });
       const topic = await requireCurrentTopic(hub, request.params.topic, request.query.partition);
-      if (query.topicId !== undefined && query.topicId !== topic.topicId)
-        throw new AdminError('precondition_failed', `topic "${topic.name}" was deleted and created again`, {
-          field: 'topicId',
-        });
+      requireTopicId(topic, query.topicId);
       const decoder = await openDecoder(target, request, topic.name, query);
       const filter = createRecordFilter(query, topic.name, target, decoder);
       const bounds = parseBounds(query, topic, hub.clock.now());

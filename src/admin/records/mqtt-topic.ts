@@ -1,7 +1,7 @@
 // The MQTT topics of stored records, in requests and responses.
 import { seekPublishedTopic } from '../../../protocols/mapping/routing-headers.ts';
 import { isShared } from '../../../protocols/mapping/topic-filter.ts';
-import type { Hub, Mapping, RecordCursor } from '../../../protocols/port/index.ts';
+import type { Hub, Mapping, Partition, RecordCursor } from '../../../protocols/port/index.ts';
 import { AdminError } from '../http/errors.ts';
 
 /** @throws AdminError invalid_request */
@@ -20,4 +20,10 @@ export function mqttTopicMember(
   if (seekPublishedTopic(cursor)) return '';
   const { by, messageTopic } = mapping.topicOf(cursor, topic, partition);
   return by === 'name' ? '' : `,"mqttTopic":${JSON.stringify(messageTopic)}`;
+}
+
+/** All partitions of the filters' topics, because a producer may have chosen any. */
+export function partitionsOf({ mapping, topics }: Hub, filters: readonly string[]): Partition[] {
+  const names = new Set(filters.flatMap((filter) => mapping.topicsFor(filter).map(({ topic }) => topic)));
+  return [...names].flatMap((name) => topics.get(name)?.partitions ?? []);
 }

@@ -3,6 +3,7 @@ import * as z from 'zod';
 import { FIELD_LENGTH_MAX, NAMED_FIELDS_MAX } from '../../series/fields.ts';
 import { PARTIAL_REASONS } from '../../series/result.ts';
 import { count, integerQuery, milliseconds, topicParam } from '../http/schemas.ts';
+import { heldBackSchema } from '../records/held.ts';
 
 export const FILTERS_MAX = 64;
 export const DEFAULT_POINTS = 500;
@@ -100,10 +101,7 @@ export const seriesResponse = z
       })
       .optional()
       .meta({ description: 'Present if the range starts before the retained records of a Kafka topic.' }),
-    isHeldBack: z
-      .literal(true)
-      .optional()
-      .meta({ description: 'Present if an open transaction holds later readings back.' }),
+    isHeldBack: heldBackSchema,
     isPartial: z.boolean(),
     partialReason: z.enum(PARTIAL_REASONS).optional(),
     partialMessage: z.string().optional(),

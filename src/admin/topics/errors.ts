@@ -73,6 +73,14 @@ export async function requireCurrentTopic(
   );
 }
 
+/** @throws AdminError precondition_failed, if the caller knew an earlier topic with this name */
+export function requireTopicId(topic: TopicView, topicId: string | undefined): void {
+  if (topicId === undefined || topicId === topic.topicId) return;
+  throw new AdminError('precondition_failed', `topic "${topic.name}" was deleted and created again`, {
+    field: 'topicId',
+  });
+}
+
 /** @throws AdminError not_found */
 export function requirePartition(topic: TopicView, index: number) {
   const partition = topic.partitions[index];

@@ -25,6 +25,7 @@ interface SparkplugPayload {
 
 const WARNINGS: Readonly<Record<string, string>> = {
   indexing: 'the hub is still indexing older records; repeat the command later',
+  held: 'an open transaction holds later messages back; see `polylog transactions list`',
   unavailable: 'a partition cannot be read; see `polylog status`',
   'memory-limit': 'the index had no room for some topics; raise server.memory_limit or shorten the retention',
 };
@@ -57,6 +58,7 @@ export function addLastCommand(cli: CommandLine): void {
             for (const { decodedValue } of page.items)
               if (decodedValue?.warning) reasons.add(decodedValue.warning);
             if (page.partialReason !== null) reasons.add(page.partialReason);
+            if (page.isHeldBack) reasons.add('held');
           },
         );
         await printItems(

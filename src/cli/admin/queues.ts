@@ -1,4 +1,5 @@
 import { InvalidArgumentError } from 'commander';
+import { upperBound } from '../../admin/bounds.ts';
 import type { Page } from '../../admin/http/paging.ts';
 import type {
   Dismissed,
@@ -23,7 +24,7 @@ import {
   printItems,
   queryString,
 } from '../subcommands.ts';
-import { table } from '../terminal/table.ts';
+import { countCell, table } from '../terminal/table.ts';
 
 const EXAMPLES = `
 Examples:
@@ -206,7 +207,7 @@ function queueCells(queue: QueueItem) {
     kafkaMembers,
     mqttMembers,
     queue.givenUp,
-    queue.lost ?? null,
+    queue.lost === undefined ? null : countCell(queue.lost, upperBound(queue.lost)),
     problem,
   ];
 }

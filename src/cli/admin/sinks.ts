@@ -1,4 +1,5 @@
 import type { SinkTestRecord } from '../../../protocols/port/index.ts';
+import { upperBound } from '../../admin/bounds.ts';
 import { lastErrorLabel, sinkState } from '../../admin/forwarder-states.ts';
 import type { GivenUpCount, SinkGivenUp } from '../../admin/sinks/given-up-routes.ts';
 import type { SinkFlush, SinkItem, SinkRelease, SinkTest } from '../../admin/sinks/routes.ts';
@@ -17,7 +18,7 @@ import {
   printItems,
   queryString,
 } from '../subcommands.ts';
-import { table } from '../terminal/table.ts';
+import { countCell, table } from '../terminal/table.ts';
 import { addResetCommand, type ResetOptions } from './reset-command.ts';
 
 const EXAMPLES = `
@@ -51,7 +52,7 @@ export function addSinkCommands(cli: CommandLine): void {
       sink.written,
       sink.deadLettered,
       sink.skipped,
-      sink.lost,
+      countCell(sink.lost, upperBound(sink.lost)),
     ],
     toNotes: (sink) => [...notesOf(sink)].map((note) => `${sink.name}: ${note}`),
   });

@@ -4,6 +4,7 @@ import { path } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatBytes } from '../format/numbers.ts';
 import { previewText } from '../format/payload-preview.ts';
+import { HeldNotice } from '../records/held-notice.tsx';
 import { recordLink } from '../records/query.ts';
 import { link } from '../state/route.ts';
 import { Card } from '../ui/layout.tsx';
@@ -53,6 +54,7 @@ export function DeviceMessages({ clientId }: { clientId: string }) {
       <Loaded resource={messages}>
         {({ items }) => <Table rows={items} columns={COLUMNS} empty={empty} />}
       </Loaded>
+      {messages.data?.isHeldBack && <HeldNotice />}
     </Card>
   );
 }

@@ -5,6 +5,7 @@ import type { TreeLevel, TreeNode } from '../../admin/mqtt/topic-tree.ts';
 import { useApi, useDebounced } from '../api/hooks.ts';
 import { formatAge, formatTime, plural } from '../format/numbers.ts';
 import { previewText } from '../format/payload-preview.ts';
+import { HeldNotice } from '../records/held-notice.tsx';
 import { recordLink } from '../records/query.ts';
 import { link, linkWith, navigate, setParams, useParams, withQuery } from '../state/route.ts';
 import { Input } from '../ui/controls.tsx';
@@ -38,7 +39,7 @@ export function TopicTree() {
         <Input label="Start at" placeholder="The root, or plant/7" value={draft} onChange={setDraft} />
       </Form>
       <div class="tree">
-        <Level key={url} url={url} isSearch={find !== undefined} />
+        <Level key={url} url={url} isSearch={find !== undefined} isTop />
       </div>
     </Card>
   );
@@ -59,7 +60,15 @@ function useOpenState(topic: string): [boolean, () => void] {
   return [isOpen, toggle];
 }
 
-function Level({ url, isSearch = false }: { url: string; isSearch?: boolean }) {
+function Level({
+  url,
+  isSearch = false,
+  isTop = false,
+}: {
+  url: string;
+  isSearch?: boolean;
+  isTop?: boolean;
+}) {
   const [cursors, setCursors] = useState(cursorsByUrl.get(url) ?? []);
   function turnPage(changed: string[]) {
     cursorsByUrl.set(url, changed);
@@ -68,7 +77,7 @@ function Level({ url, isSearch = false }: { url: string; isSearch?: boolean }) {
   const page = useApi<TreeLevel>(withQuery(url, { cursor: cursors.at(-1) }), POLL_MS);
   return (
     <Loaded resource={page}>
-      {({ items, next, partial, partialReason }) => (
+      {({ items, next, partial, partialReason, isHeldBack }) => (
         <>
           {items.length === 0 && (
             <Empty title={isSearch ? 'No matching topics' : 'No topics here'}>
@@ -87,6 +96,7 @@ function Level({ url, isSearch = false }: { url: string; isSearch?: boolean }) {
             </p>
           )}
           <Pager cursors={cursors} onChange={turnPage} next={next} />
+          {isTop && isHeldBack && <HeldNotice />}
         </>
       )}
     </Loaded>

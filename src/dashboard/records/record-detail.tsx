@@ -17,11 +17,20 @@ const INITIAL_BYTES = 64 * 1024;
 /** Larger values can only be downloaded. */
 const DISPLAYED_BYTES_MAX = 4 * 1024 * 1024;
 
-export function RecordDetail({ topic, id }: { topic: string; id: string }) {
+/** @param topicId the topic of the list. A new one with the same name has another record at this offset. */
+export function RecordDetail({
+  topic,
+  topicId,
+  id,
+}: {
+  topic: string;
+  topicId: string | undefined;
+  id: string;
+}) {
   const url = recordUrl(topic, id);
   const [valueBytesMax, setValueBytesMax] = useState(INITIAL_BYTES);
   const resource = useApi<LogRecord>(
-    withQuery(url, { keyEncoding: 'utf8', valueEncoding: 'utf8', valueBytesMax, decode: 'text' }),
+    withQuery(url, { keyEncoding: 'utf8', valueEncoding: 'utf8', valueBytesMax, decode: 'text', topicId }),
     0,
   );
   const forms = useApi<RecordForms>(`${url}/forms`, 0);
@@ -31,7 +40,7 @@ export function RecordDetail({ topic, id }: { topic: string; id: string }) {
       <Button onClick={() => setValueBytesMax(DISPLAYED_BYTES_MAX)}>Load all {formatBytes(bytes)}</Button>
     );
   return (
-    <Dialog wide title={`Record ${id} of ${topic}`} onClose={() => setParams({ record: '' })}>
+    <Dialog wide title={`Record ${id} of ${topic}`} onClose={() => setParams({ record: '', topicId: '' })}>
       <Loaded resource={resource}>
         {(record) => (
           <>
@@ -47,7 +56,7 @@ export function RecordDetail({ topic, id }: { topic: string; id: string }) {
                   <a
                     key={part}
                     class="button"
-                    href={`${API_ROOT}${url}?as=${part}`}
+                    href={API_ROOT + withQuery(url, { as: part, topicId })}
                     download={`${topic}-${record.partition}-${record.offset}-${part}.bin`}
                   >
                     Download {part}

@@ -65,7 +65,7 @@ export function RecordList({
             title: 'Position',
             class: 'mono',
             cell: (record) => (
-              <a class="row-link" href={linkWith({ record: recordId(record) })}>
+              <a class="row-link" href={linkWith({ record: recordId(record), topicId })}>
                 {recordId(record)}
               </a>
             ),

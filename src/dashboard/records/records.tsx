@@ -16,7 +16,7 @@ const PLOTTED_BYTES = 16 * 1024;
 
 export function Records() {
   const query = useRecordQuery();
-  const { live, plot, record } = useParams<'live' | 'plot' | 'record'>();
+  const { live, plot, record, topicId } = useParams<'live' | 'plot' | 'record' | 'topicId'>();
   const [searches, setSearches] = useState(0);
   const isViewer = useRole('viewer');
   const { topic } = query;
@@ -52,7 +52,7 @@ export function Records() {
         />
       )}
       {!topic && <TopicList title="Choose a topic" />}
-      {topic && record && <RecordDetail key={record} topic={topic} id={record} />}
+      {topic && record && <RecordDetail key={record} topic={topic} topicId={topicId} id={record} />}
     </>
   );
 }

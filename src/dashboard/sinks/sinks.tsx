@@ -149,7 +149,7 @@ function Undelivered({ held = 0, deadLettered, skipped, lost, looped = 0 }: Sink
   if (counts.length === 0) return 0;
   return counts.map(([label, count]) => (
     <div key={label}>
-      {formatCount(count)} {label}
+      {formatCount(count, label === 'lost' ? 'at-most' : 'exact')} {label}
     </div>
   ));
 }

@@ -130,10 +130,16 @@ it('says that an open transaction holds records back, until it ends', async () =
   });
   expect((await command('tail plant --limit 1')).err).toContain(warning);
   expect(await api('series?filter=plant/a')).toMatchObject({ isHeldBack: true, isPartial: false });
+  const views = ['mqtt/last-values?filter=plant/a', 'mqtt/topics', 'mqtt/topics?parent=plant'];
+  for (const view of views) expect(await api(view), view).toMatchObject({ isHeldBack: true });
+  for (const view of ['mqtt/last-values?filter=other/a', 'mqtt/topics?parent=other'])
+    expect(Object.keys(await api(view)), view).toEqual(expect.not.arrayContaining(['error', 'isHeldBack']));
+  expect((await command('last plant/a')).err).toContain('an open transaction holds later messages back');
   await transaction.commit();
   await expect.poll(() => heldOf('')).toBeUndefined();
   expect(await tail()).not.toContain('held');
   expect(await api('series?filter=plant/a')).not.toHaveProperty('isHeldBack');
+  for (const view of views) expect(await api(view), view).not.toHaveProperty('isHeldBack');
 });
 
 it('reports a transaction that opens during a tail, and lasts', async () => {
@@ -174,7 +180,8 @@ it('warns a read that continues behind the log, and refuses one of a replaced to
   );
   await call('topics/plant', undefined, 'DELETE');
   await append('plant', 1);
-  expect((await api(`topics/plant/records?topicId=${topicId}`)).error.code).toBe('precondition_failed');
+  for (const path of ['records', 'records/0/0'])
+    expect((await api(`topics/plant/${path}?topicId=${topicId}`)).error.code).toBe('precondition_failed');
 });
 
 it('refuses each change that would make a rejects topic a validated one', async () => {

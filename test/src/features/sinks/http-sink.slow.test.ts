@@ -502,6 +502,7 @@ it('counts the records that were deleted during an outage', async () => {
   await run('gap');
   await node.broker.hub.topics.partition('gap', 0)!.deleteRecords(2);
   await until('gap', { lost: 2, lag: 1 });
+  expect((await command('sinks list')).out).toMatch(/^gap .* <=2$/m);
   endpoint.answer = () => 200;
   await untilValues('c');
   expect(node.logged.join('\n')).toMatch(/sink-records-lost .*"fromOffset":0,"toOffset":2/);
