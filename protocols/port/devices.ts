@@ -42,7 +42,8 @@ export interface SilentDevices {
 }
 
 /** Why no device becomes silent. With `clock`, the hub's clock is in doubt. */
-export type SilenceSuspension = LastValuesGap | 'clock' | 'storage' | 'no-last-values' | 'feature-level';
+export type SilenceSuspension =
+  LastValuesGap | 'clock' | 'storage' | 'failed' | 'no-last-values' | 'feature-level';
 
 export interface DeviceOrigin {
   /** Undefined for an anonymous client. */

@@ -10,17 +10,24 @@ import { hasLeftLog } from '../../delivery/last/value-reader.ts';
 export interface Readings {
   /** Arrival stamps by device. A retained message whose record has left the log does not count. */
   readonly stamps: ReadonlyMap<string, number>;
-  /** Why a device may have a later reading. */
+  /** Why a device may have a later reading, or have been unable to store one. */
   readonly gap: LastValuesGap | undefined;
   /** Whether records have arrived and left the log since the previous complete result. */
   readonly hasMissed: boolean;
+  /** Later readings are unknown, so ages count only until then. */
+  readonly knownAtMonotonicMs: number;
 }
+
+type Ends = (readonly [Partition, number])[];
 
 export class NewestReadings {
   readonly #hub: Hub;
   readonly #lastValues: LastValues;
   /** The offsets up to which the previous complete result has covered the partitions of the readings. */
-  #ends: (readonly [Partition, number])[] = [];
+  #ends: Ends = [];
+  #knownAtMonotonicMs = Number.NEGATIVE_INFINITY;
+  /** The high watermarks of an earlier read, from which an open transaction has hidden records. */
+  #hidden: { readonly ends: Ends; readonly atMonotonicMs: number } | undefined;
 
   constructor(hub: Hub, lastValues: LastValues) {
     this.#hub = hub;
@@ -31,8 +38,18 @@ export class NewestReadings {
     const topics = deviceTopicsOf(this.#hub.settings);
     const filters = topics.filters('readings', '+');
     const { partitions } = mappingOf(this.#hub).scopes.of(filters);
+    const atMonotonicMs = this.#hub.clock.monotonic();
     const ends = partitions.map((partition) => [partition, partition.lastStableOffset] as const);
+    if (this.#hidden?.ends.every(([log, end]) => log.deleted || log.lastStableOffset >= end)) {
+      this.#knownAtMonotonicMs = this.#hidden.atMonotonicMs;
+      this.#hidden = undefined;
+    }
+    const hadTransaction = partitions.some(hasOpenTransaction);
     const gaps = await Promise.all(filters.map((filter) => this.#lastValues.refresh(filter)));
+    if (hadTransaction || partitions.some(hasOpenTransaction))
+      this.#hidden ??= { ends: partitions.map((log) => [log, log.highWatermark]), atMonotonicMs };
+    else [this.#knownAtMonotonicMs, this.#hidden] = [atMonotonicMs, undefined];
+    if (refusesWrites(this.#hub, partitions)) gaps.unshift('unavailable');
     // A status or a command can lie below the readings.
     const others = [...topics.filters('status', '+'), ...topics.allCommandFilters];
     const stamps = new Map<string, number>();
@@ -45,7 +62,7 @@ export class NewestReadings {
       ([partition, end]) => partition.deleted || partition.logStartOffset > end,
     );
     if (gap === undefined) this.#ends = ends;
-    return { stamps, gap, hasMissed };
+    return { stamps, gap, hasMissed, knownAtMonotonicMs: this.#knownAtMonotonicMs };
   }
 
   async #scan(
@@ -67,4 +84,23 @@ export class NewestReadings {
       undefined,
     );
   }
+}
+
+function hasOpenTransaction({ lastStableOffset, highWatermark }: Partition): boolean {
+  return lastStableOffset < highWatermark;
+}
+
+/** The hub can still read such a partition, and store its own state. */
+function refusesWrites({ cluster, logDirs }: Hub, partitions: readonly Partition[]): boolean {
+  const { multiNode } = cluster;
+  if (multiNode === undefined) {
+    const full = logDirs.list().filter(({ isBelowReserve }) => isBelowReserve);
+    return full.some(({ name }) => partitions.some((partition) => logDirs.nameOf(partition) === name));
+  }
+  const full = multiNode.members().filter(({ conditions }) => conditions.includes('disk-full'));
+  return partitions.some(
+    ({ topic, partition }) =>
+      cluster.inSyncReplicasOf(topic, partition).length < multiNode.minIsrOf(topic, partition) ||
+      full.some(({ nodeId }) => nodeId === cluster.leaderOf(topic, partition)),
+  );
 }

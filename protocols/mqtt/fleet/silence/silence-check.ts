@@ -25,7 +25,7 @@ import { CHECK_INTERVAL_MS, UptimeWatch } from './uptime.ts';
 
 const DEVICES_PER_SLICE = 256;
 const DEVICES_PER_WRITE = 500;
-const NO_READINGS: Readings = { stamps: new Map(), gap: undefined, hasMissed: false };
+const NO_READINGS: Readings = { stamps: new Map(), gap: undefined, hasMissed: false, knownAtMonotonicMs: 0 };
 
 type Sessions = Pick<Context['sessions'], 'stores' | 'storeOf' | 'onCoordinationChange'>;
 type Changes = Map<string, SilenceRecord | undefined>;
@@ -43,8 +43,6 @@ interface Round extends Readings {
   /** False while a device may have a reading that the check cannot see. */
   readonly isComplete: boolean;
   readonly followsErasure: boolean;
-  /** Later readings are unknown, so ages count only until then. */
-  readonly readAtMonotonicMs: number;
 }
 
 export class SilenceCheck {
@@ -132,9 +130,10 @@ export class SilenceCheck {
       this.#isDue = false;
       if (settings.silenceLimits === undefined && !this.#hasRecords()) this.suspension = undefined;
       else
-        await this.check().catch((error: unknown) =>
-          this.#hub.log.error('mqtt-silence-check-failed', { error }),
-        );
+        await this.check().catch((error: unknown) => {
+          this.suspension = 'failed';
+          this.#hub.log.error('mqtt-silence-check-failed', { error });
+        });
     }
     this.#isRunning = false;
     if (!this.#isClosed && (settings.silenceLimits !== undefined || this.#hasRecords()))
@@ -155,7 +154,6 @@ export class SilenceCheck {
       return;
     }
     const isReadable = limits !== undefined && this.#lastValues.isEnabled && users.devices.added.size > 0;
-    const readAtMonotonicMs = clock.monotonic();
     const readings = isReadable ? await this.#readings.read() : NO_READINGS;
     if (this.#isClosed) return;
     const suspension = limits && this.#suspensionOf(readings);
@@ -163,7 +161,6 @@ export class SilenceCheck {
       ...readings,
       limitOf: limitFinder(limits ?? []),
       isComplete: isReadable && suspension === undefined,
-      readAtMonotonicMs,
       followsErasure: clock.monotonic() - this.#erasedAtMs < 4 * CHECK_INTERVAL_MS,
     };
     const names = Map.groupBy(limits === undefined ? [] : users.devices.added.keys(), (name) =>
@@ -227,15 +224,16 @@ export class SilenceCheck {
       if (limitMs === undefined || stamp === 0) watch.stamps.delete(name);
       else watch.stamps.set(name, stamp);
       const stampMs = arrivals.timeOf(stamp);
-      const unreadMs = clock.monotonic() - round.readAtMonotonicMs;
+      const quietMs = Math.min(ageMs(clock, stampMs), ageMs(clock, addedAtMs ?? 0));
+      const knownMs = quietMs - (clock.monotonic() - round.knownAtMonotonicMs);
       const seen = {
         limitMs,
         isRemoved: addedAtMs === undefined || recorded < (stored?.stamp ?? 0),
         stamp,
         stampMs,
         isInLog: round.isComplete ? stamp === inLog : stamp > recorded,
-        ageMs: Math.min(ageMs(clock, stampMs), ageMs(clock, addedAtMs ?? 0)) - unreadMs,
-        couldReport: round.isComplete && limitMs !== undefined && couldReport(limitMs),
+        ageMs: quietMs,
+        couldReport: round.isComplete && limitMs !== undefined && knownMs >= limitMs && couldReport(limitMs),
       };
       const next = nextRecord(stored, seen, clock.now(), settings.clientEventsTopic !== undefined);
       if (next !== stored) changes.set(name, next);
@@ -270,8 +268,9 @@ export class SilenceCheck {
       await mapConcurrently(waiting, DEVICES_PER_WRITE, async ([name, record]) => {
         const [event, ...events] = record.events;
         const isCancelled = (): boolean => this.#isClosed || this.#sessions.storeOf(name) !== store;
+        const json = eventJson(name, event!);
         const failure = await this.#devices.eventTopic.publish(
-          { clientId: name, subtopic: '/silence', key: `${name}/silence`, json: eventJson(name, event!) },
+          { clientId: name, subtopic: '/silence', key: `${name}/silence`, json, needsFlush: true },
           isCancelled,
         );
         if (failure === undefined)

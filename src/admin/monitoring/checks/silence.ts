@@ -10,10 +10,11 @@ export const SILENT_DEVICES_METHOD = 'admin/silent-devices';
 
 const SUSPENSIONS: Readonly<Record<SilenceSuspension, string>> = {
   indexing: 'the last values are being indexed',
-  unavailable: 'a partition with readings is unavailable',
+  unavailable: 'a partition with readings is unavailable, or refuses writes',
   'memory-limit': 'the last-value index is full; raise server.memory_limit',
   clock: "the hub's clock is in doubt",
   storage: 'its results cannot be stored',
+  failed: 'it has failed; the log has the error',
   'no-last-values': 'this node has mqtt.last_values = false',
   'feature-level': `it needs a higher feature level; ${UPGRADE_ADVICE}`,
 };

@@ -1,5 +1,5 @@
 // Silent devices in a cluster, and their events under customers' rules. The limits are short, and the time is real.
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { Fleet, POLL, tomlOf } from '../../../../end-to-end/added-fleet.ts';
 import { startCluster } from '../../../../helpers/cluster.ts';
 import { publish } from '../../../../helpers/mqtt-operations.ts';
@@ -41,6 +41,30 @@ test('reports the silent devices of all nodes once, through a failover', async (
   await check();
   expect(await problemsOf(fleet, 'silence-check-suspended')).toContainEqual(
     expect.stringContaining('polylog cluster upgrade'),
+  );
+}, 120_000);
+
+test('finds devices that only ping, and is suspended while the readings lack replicas', async () => {
+  const check = watchChecks();
+  const cluster = await startCluster({
+    toml: `anonymous = true\n${tomlOf('silent_after = { "*" = "1s" }')}`,
+  });
+  onTestFinished(() => cluster.stop());
+  const fleet = new Fleet(() => cluster.nodes.map(({ broker }) => broker));
+  await fleet.add('clean', 'gone', 'persistent', 'unused');
+  await fleet.logIn('persistent');
+  await fleet.logIn('clean', { clean: true });
+  await fleet.leave(await fleet.logIn('gone', { clean: true }), 'gone');
+  await expect.poll(() => check().then(() => silentOf(fleet)), POLL).toEqual(['clean', 'gone', 'persistent']);
+
+  await publish(await fleet.logIn('unused'), 'readings/unused');
+  for (const { broker } of cluster.nodes)
+    vi.spyOn(broker.hub.cluster.multiNode!, 'minIsrOf').mockImplementation((topic) =>
+      topic === 'readings' ? 4 : 2,
+    );
+  await check();
+  expect(await problemsOf(fleet, 'silence-check-suspended')).toContainEqual(
+    expect.stringContaining('refuses'),
   );
 }, 120_000);
 

@@ -17,7 +17,7 @@ export function watchChecks(): () => Promise<void> {
     for (const each of checks) each.wake();
     const isDone = (each: SilenceCheck) =>
       close.contexts.includes(each) ||
-      check.settledResults[check.contexts.indexOf(each, start)]?.type === 'fulfilled';
+      (check.settledResults[check.contexts.indexOf(each, start)]?.type ?? 'incomplete') !== 'incomplete';
     await untilTrue(() => checks.every(isDone));
   };
 }

@@ -41,11 +41,11 @@ async function startSite(toml = tomlWith(LIMITS)) {
       expect(await publish(client, topic, fields)).toBeLessThan(0x80);
       await fleet.leave(client, user);
     },
-    async restart(downMinutes: number, how: 'stop' | 'crash' = 'stop'): Promise<void> {
+    async restart(downMinutes: number, how: 'stop' | 'crash' = 'stop', extraToml = ''): Promise<void> {
       if (how === 'crash') directory = crashImageOf({ directory });
       await hub.stop();
       clock.skip(downMinutes * MINUTE_MS);
-      hub = await startSecureHub(toml, { directory, clock });
+      hub = await startSecureHub(toml + extraToml, { directory, clock });
     },
     async deleteReadings(): Promise<void> {
       for (const log of hub.hub.topics.get('readings')!.partitions)
@@ -181,9 +181,64 @@ test('is suspended while the clock is in doubt, or a partition is unavailable', 
   write.mockResolvedValue({ refused: 'storage', message: 'The disk is full' });
   await site.check().finally(() => write.mockRestore());
   expect(await problemsOf(site, 'silence-check-suspended')).toEqual([expect.stringContaining('stored')]);
+  const failing = vi.spyOn(LastValues.prototype, 'refresh').mockRejectedValue(new Error('A defect'));
+  await site.check().finally(() => failing.mockRestore());
+  expect(await problemsOf(site, 'silence-check-suspended')).toEqual([expect.stringContaining('failed')]);
   site.clock.skewMs += 4 * MINUTE_MS;
   expect(await site.run(1)).toEqual([]);
   expect(await problemsOf(site, 'silence-check-suspended')).toEqual([expect.stringContaining('clock')]);
+}, 60_000);
+
+test('counts the time in which a full disk refuses the readings as an outage', async () => {
+  const site = await startSite();
+  await site.add('truck-1');
+  await site.send('truck-1');
+  await site.check();
+  await site.restart(0, 'stop', '\n[storage]\ndisk_reserve_size = "64TiB"');
+  expect(await site.run(20)).toEqual([]);
+  expect(await problemsOf(site, 'silence-check-suspended')).toEqual([expect.stringContaining('refuses')]);
+  await site.restart(0);
+  expect(await site.run(14)).toEqual([]);
+  expect(await site.run(1.5)).toEqual(['truck-1']);
+}, 60_000);
+
+test('waits for the readings that an open transaction hides', async () => {
+  const site = await startSite(tomlWith('{ "*" = "2m" }'));
+  await site.add('dead', 'well');
+  for (const name of ['dead', 'well']) await site.send(name);
+  const { partitions } = site.broker.hub.topics.get('readings')!;
+  const producer = (producerId: number) => ({ producerId, producerEpoch: 0, coordinatorEpoch: 0 });
+  const begin = async (id: number) => {
+    const batch = { ...producer(id), baseSequence: 0, recordCount: 1, transactional: true };
+    for (const log of partitions)
+      await log.append({ acks: 'flushed', ...batch }, (writer) => {
+        writer.startRecord(site.clock.now(), Buffer.from('other'), 0, 5, 0);
+        writer.endRecord(Buffer.from('1'), 0, 1, null);
+      }).acknowledged;
+  };
+  const commit = (id: number) =>
+    Promise.all(partitions.map((log) => log.endTransaction({ ...producer(id), outcome: 'commit' })));
+  await begin(0);
+  // A stream processor always has a transaction open.
+  for (let id = 1; id <= 3; id++) {
+    await site.send('well');
+    if (id === 1) expect(await site.run(1.5)).toEqual([]);
+    await site.send('well');
+    expect(await site.run(1)).not.toContain('well');
+    await begin(id);
+    await commit(id - 1);
+  }
+  expect(await site.run(0)).toEqual(['dead']);
+}, 60_000);
+
+test("does not count from the reading or connection of a name's previous device", async () => {
+  const site = await startSite();
+  await site.add('fast');
+  await site.send('fast');
+  site.clock.skip(1000);
+  await site.remove('fast');
+  await site.add('fast');
+  expect(await site.run(3)).toEqual([]);
 }, 60_000);
 
 test('shows a silence whose events wait, and writes them in order after a crash', async () => {
@@ -202,6 +257,8 @@ test('shows a silence whose events wait, and writes them in order after a crash'
   await site.send('fast');
   expect(await site.run(0)).toEqual([]);
   await site.restart(0, 'crash');
+  // The stored event is deleted after its publication, whatever the topic's flush policy.
+  expect(spy.mock.calls.find(([{ subtopic }]) => subtopic)![0].needsFlush).toBe(true);
   spy.mockRestore();
   await site.check();
   await expectEvents(site, 'fast', 'started', 'reading');
