@@ -225,7 +225,7 @@ export interface DenialLog {
    * Returns a function that passes it the remaining changes, and unsubscribes.
    */
   follow(listener: (clientId: string, denials: ClientDenials) => void): () => void;
-  /** Does nothing if this node already has denials of the client. */
+  /** Does nothing if this node already has these denials of the client, or newer ones. */
   restore(denials: ClientDenials): void;
 }
 

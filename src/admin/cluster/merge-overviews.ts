@@ -40,7 +40,12 @@ export function mergeProblems(replies: readonly NodeReply<Page<Problem>>[]): Pag
   const problems = replies.flatMap(({ reply }, index) =>
     reply.items.filter(({ nodeId }) => index === 0 || nodeId !== undefined),
   );
-  return { items: errorsFirst(withEachEtcdMemberOnce(problems, replies.length)), next: null };
+  // A denial is known to the connection's node and to the client's coordinator.
+  const distinct = problems.filter(
+    ({ kind, message }, index) =>
+      kind !== 'mqtt-access-denied' || problems.findIndex((other) => other.message === message) === index,
+  );
+  return { items: errorsFirst(withEachEtcdMemberOnce(distinct, replies.length)), next: null };
 }
 
 /** A member that fails for every node is the cluster's problem. Otherwise, the problem names the nodes. */

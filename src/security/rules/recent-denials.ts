@@ -113,7 +113,9 @@ export class RecentDenials implements DenialLog {
   }
 
   restore({ principal, hasLoginRules, requests }: ClientDenials): void {
-    if (this.#byUser.get(principal.name)?.has(principal.clientId)) return;
+    const known = this.#byUser.get(principal.name)?.get(principal.clientId)?.entries ?? [];
+    const leadMs = (requests.at(-1)?.atMs ?? 0) - (known.at(-1)?.atMs ?? 0);
+    if (leadMs < 0 || (leadMs === 0 && requests.length <= known.length)) return;
     const entries = requests.map((request) => ({ ...request, version: 0, reason: undefined }));
     Object.assign(this.#touch(principal), { hasLoginRules, entries });
   }

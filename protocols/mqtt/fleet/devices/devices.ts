@@ -202,6 +202,8 @@ export class Devices {
       this.history.denied(clientId, denials);
       this.#stores.get(record.partition)?.noteChanged(clientId);
     }
+    // The connection's node forgets them when it restarts.
+    this.#hub.rules.denialLog?.restore(record?.denials ?? denials);
   }
 
   /** @param claimedUser the user name of the CONNECT. It is never stored, because a wrong one can be a password. */

@@ -150,6 +150,32 @@ describe.each(['one node', 'cluster'])('%s', { timeout: 120_000 }, (mode) => {
   });
 });
 
+test("keeps a denial when the connection's node restarts, and the coordinator does not", async () => {
+  const { cluster } = await startSite('cluster');
+  const coordinator = cluster!.node(cluster!.node(1).broker.hub.cluster.coordinatorOf('session', 'pump'));
+  const other = cluster!.nodes.find((node) => node !== coordinator)!;
+  const [viaCoordinator, viaOther] = [coordinator, other].map(({ broker }) => new Fleet(() => [broker]));
+  const reports = vi.spyOn(Devices.prototype, 'denied');
+  onTestFinished(() => reports.mockRestore());
+  const denialProblems = async () =>
+    (await viaCoordinator.get('problems')).items.filter(({ kind }) => kind === 'mqtt-access-denied');
+  await new Fleet(() => cluster!.nodes.map(({ broker }) => broker)).add('pump');
+  const pump = await viaOther.logIn('pump');
+  for (const topic of ['reading/pump', 'statos/pump']) await publish(pump, topic);
+  await viaOther.leave(pump, 'pump');
+  await expect.poll(() => reports.mock.calls, POLL).toHaveLength(2);
+  expect(await denialProblems()).toHaveLength(1);
+
+  await other.stop();
+  await cluster!.start(other.nodeId);
+  await cluster!.settled();
+  expect(await viaCoordinator.get('mqtt/devices/pump')).toMatchObject({
+    warnings: ['denied'],
+    denials: [{ count: 1 }, { count: 1 }],
+  });
+  expect(await denialProblems()).toHaveLength(1);
+}, 120_000);
+
 test('a crash keeps a denial, and leaves no outdated last message', async () => {
   const fleet = await startFleet();
   await fleet.add('pump');

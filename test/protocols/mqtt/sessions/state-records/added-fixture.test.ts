@@ -141,3 +141,16 @@ it("reads and writes a device's earlier connections, refusals and reconnects", (
   expect(flapping.reconnects(1_800_000_005_000)).toBe(1);
   expect(refused).toMatchObject({ connections: [], refusals: [{ reason: 'Invalid credentials' }] });
 });
+
+it("reads and writes a device's last message, denials and another user's refusal", () => {
+  const [value] = recordsOf('device-state-3.txt');
+  const record = new DeviceRecord(0);
+  record.restore(decodeDeviceState(value));
+  expect(encodeDeviceState(record.state)).toEqual(value);
+  expect(record.state.lastMessageMs).toBe(1_800_000_001_000);
+  expect(record.lastRefusal).toMatchObject({ isOtherUser: true });
+  expect(record.denials).toMatchObject({
+    principal: { name: 'pump-7', clientId: 'pump-7' },
+    requests: [{ operation: 'write', name: 'reading/pump-7', count: 3 }],
+  });
+});
