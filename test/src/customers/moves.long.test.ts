@@ -123,6 +123,24 @@ describe.each(['one node', 'replicated'] as const)('%s', { timeout: 120_000 }, (
     );
   });
 
+  test("withholds a delayed message with a reading from the former customer's time", async () => {
+    const fleet = await startFleet(mode, { toml: '[[readings]]\nmatch = "readings/#"\ntime = "at"\n' });
+    const bob = await (await fleet.person('borg')).connect();
+    await bob.subscribeAsync('readings/#', { qos: 1 });
+    const former = JSON.stringify({ at: Date.now() });
+    await run(fleet, 'devices assign a-1 --customer borg --erase');
+    const own = JSON.stringify({ at: Date.now() });
+    const truck = await fleet.device('a-1', { protocolVersion: 4 });
+    await truck.publishAsync('$delayed/1/readings/a-1', former, { qos: 1, retain: true });
+    await truck.publishAsync('$delayed/1/readings/a-1', own, { qos: 1 });
+    await bob.receives(`readings/a-1 ${own}`);
+    expect(bob.received).toEqual([`readings/a-1 ${own}`]);
+    await eventually(async () =>
+      expect(await run(fleet, 'consume $withheld/# --format %v')).toBe(`${former}\n`),
+    );
+    expect(await topicsOf(fleet, 'mqtt/retained?filter=%23')).toEqual([]);
+  });
+
   test("a customer's sessions get the readings that arrive while an erasure waits", async () => {
     const fleet = await startFleet(mode);
     const borg = await fleet.person('borg');

@@ -155,15 +155,18 @@ function onAppended({ exchange }: DirectMessage, published: DirectlyPublished): 
 export function resolveDelayed(context: DirectPublishContext, delayed: DelayedPublish): DelayResolution {
   const { hub } = context;
   const { topic, principal } = delayed;
-  const route = resolveRoute(context, delayed, topic);
-  const refused = checkTopic(hub, principal, route, false, true);
+  const named = resolveRoute(context, delayed, topic);
+  const refused = checkTopic(hub, principal, named, false, true);
   if (refused !== undefined) return toDelayRefusal(refused);
+  const packet = toPacket(delayed);
+  const withheld = withheldRoute(context, packet, named, undefined);
+  const route = withheld ?? named;
   const partition = route.partition(ownerOf(hub.access, principal));
   if (partition === undefined)
     return Promise.resolve(createTopic(hub, principal, route)).then(
       (failure) => failure && toDelayRefusal(failure),
     );
-  const message = toPacket(delayed);
+  const message = withheld === undefined ? packet : { ...packet, retain: false };
   return {
     partition,
     check: route.validatedTopic && (() => checkSchema(hub, route, message, delayed.dueMs)),
@@ -209,18 +212,24 @@ function dateAndPublish(
   route: Route,
   verdict: ValueVerdict | undefined,
 ): Outcome | Promise<Outcome> {
-  const { properties, bytes, payload } = message;
+  const { properties, bytes } = message;
   // The topic may have been deleted meanwhile.
   const chosenMs = route.rules && chosenTimestamp(context, author, route, properties, bytes);
   if (typeof chosenMs === 'object') return chosenMs;
-  const withheld = context.routes.withheld(
-    route,
-    chosenMs ?? statedTimestamp(context.hub, properties, bytes),
-    { bytes: payload, payloadStart: 0, payloadEnd: payload.length },
-  );
+  const withheld = withheldRoute(context, message, route, chosenMs);
   return withheld === undefined
     ? publishTo(context, author, message, route, verdict, chosenMs)
     : publishOn(context, author, { ...message, retain: false }, withheld);
+}
+
+function withheldRoute(
+  { hub, routes }: DirectPublishContext,
+  { properties, bytes, payload }: DirectMessage,
+  route: Route,
+  chosenMs: number | undefined,
+): Route | undefined {
+  const timestampMs = chosenMs ?? statedTimestamp(hub, properties, bytes);
+  return routes.withheld(route, timestampMs, { bytes: payload, payloadStart: 0, payloadEnd: payload.length });
 }
 
 /** @param verdict undefined if the topic is not validated */
