@@ -1,7 +1,7 @@
 // A customer owns devices. Once the hub uses customers, a user belongs to the one whose name precedes the first slash of
 // the user name.
 
-import type { Hub, Logger, Principal } from '../port/index.ts';
+import type { Hub, Logger, Principal, Security } from '../port/index.ts';
 
 /** A whole level of an `mqtt` allow rule, which matches any device of the caller's customer. */
 export const DEVICE_LEVEL = '{device}';
@@ -36,9 +36,15 @@ export function qualifyingCustomer(hub: Hub, principal: Principal): string | und
   return hub.access.customers.isUsed ? customer : undefined;
 }
 
-/** Names those of the users that get a customer when the hub starts to use customers. */
+/** The users and the subjects of rules that have a customer once the hub uses customers. */
+export function usersOfCustomers({ users, rules }: Pick<Security, 'users' | 'rules'>): string[] {
+  const names = new Set([...users.list().map(({ name }) => name), ...rules.list().map(({ user }) => user)]);
+  return [...names].filter((name) => name.indexOf('/') > 0 && !users.devices.added.has(name)).sort();
+}
+
+/** Names the users that get a customer when the hub starts to use customers. */
 export function warnOfCustomers(log: Logger, users: readonly string[], cause?: string): void {
-  const affected = [...new Set(users.filter((name) => name.indexOf('/') > 0))].sort();
+  const affected = [...new Set(users)].sort();
   if (affected.length > 0)
     log.warn('customers-in-use', {
       cause,

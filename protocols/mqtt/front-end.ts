@@ -260,10 +260,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
       rules.denialLog?.follow((clientId, denials) => directory.denied(clientId, denials)) ?? (() => {}),
       // The security service cannot name the users of certificates and tokens.
       access.customers.onStart(() => {
-        const names = Array.from(this.#connections, ({ authentication: { principal } }) =>
+        const names = [...this.#connections].flatMap(({ authentication: { principal } }) =>
           principal && qualifyingCustomer(this.#hub, principal) && !users.get(principal.name)
             ? principal.name
-            : '',
+            : [],
         );
         warnOfCustomers(this.#hub.log, names);
       }),

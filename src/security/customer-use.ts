@@ -10,7 +10,7 @@ const KEY = 'used';
 const RETRY_MS = 5000;
 
 export class StoredCustomerUse implements CustomerUse, SecurityService {
-  /** Lists the users that the hub knows by name, except added devices. */
+  /** Lists the users that the start gives a customer. */
   listUsers: () => readonly string[] = () => [];
   readonly #context: SecurityContext;
   readonly #stored: StoredMap<unknown>;

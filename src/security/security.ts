@@ -1,5 +1,6 @@
 // Creates the security services and runs their reload and shutdown. Users and rules are loaded only if a listener has
 // `auth`.
+import { usersOfCustomers } from '../../protocols/access/customers.ts';
 import type { Security } from '../../protocols/port/index.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
 import { hasDeviceLevel } from '../config/definitions/access-rule.ts';
@@ -75,10 +76,7 @@ async function openEnforced(
   const ruleService = await openRules(context, config, userService.roles, owners, customers);
   services.push(ruleService);
   const { access, rules } = ruleService;
-  customers.listUsers = () =>
-    [...users.list().map(({ name }) => name), ...rules.list().map(({ user }) => user)].filter(
-      (name) => !users.devices.added.has(name),
-    );
+  customers.listUsers = () => usersOfCustomers({ users, rules });
   customers.prepare(config)();
   if (rules.list().some(hasDeviceLevel)) customers.start('device-rule');
   const checkAssignments = (): void => {

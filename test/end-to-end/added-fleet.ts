@@ -119,6 +119,10 @@ export class Fleet {
   }
 
   async polylog(command: string, expectedCode = 0): Promise<string> {
+    return (await this.outputOf(command, expectedCode)).out;
+  }
+
+  async outputOf(command: string, expectedCode = 0): Promise<{ out: string; err: string }> {
     const environment = {
       POLYLOG_ADMIN: `127.0.0.1:${this.port('api')}`,
       POLYLOG_USER: 'admin',
@@ -126,7 +130,7 @@ export class Fleet {
     };
     const { exitCode, out, err } = await captureCommand(command, '', { environment });
     expect(exitCode, err).toBe(expectedCode);
-    return out;
+    return { out, err };
   }
 
   async leave(client: Connected, name: string): Promise<void> {

@@ -8,6 +8,7 @@ import { errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { batchRoute, confirmedBatchRoute, namesSchema, requireLogins } from '../security/device-logins.ts';
 import { requireSuccess } from '../security/errors.ts';
+import { watchFirstUse } from '../security/first-customer.ts';
 import { assignDevices } from './assign.ts';
 
 const customerName = z.string().superRefine((name, context) => {
@@ -46,6 +47,7 @@ export function customerRoutes(server: HttpServer, target: AdminTarget): void {
     ),
     handler: async ({ principal: actor, body, query }) => {
       const { customers } = requireLogins(target);
+      const firstUseWarning = watchFirstUse(hub);
       const results = await assignDevices(target, customers, {
         actor,
         names: body.devices.map(({ name }) => name),
@@ -54,7 +56,11 @@ export function customerRoutes(server: HttpServer, target: AdminTarget): void {
         isPartial: body.partial,
         confirmed: query.confirmed,
       });
-      return { results, isBackedUp: await target.continuousBackup?.storeLedger() };
+      return {
+        results,
+        warning: firstUseWarning(),
+        isBackedUp: await target.continuousBackup?.storeLedger(),
+      };
     },
   });
 

@@ -145,6 +145,7 @@ const resultsSchema = z
     isSettled: z.boolean().optional().meta({
       description: 'False if the logins are stored, but the hub is still creating or ending the sessions.',
     }),
+    warning: z.string().optional().meta({ description: 'Names the users that a first assignment affects.' }),
     isBackedUp: z.boolean().optional().meta({
       description:
         'False if the assignments are in effect, but not yet in the backup target. A restore could undo them.',

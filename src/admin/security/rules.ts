@@ -13,6 +13,7 @@ import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { errorResponses, sourceSchema } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { CHANGE_ERRORS, requireSuccess } from './errors.ts';
+import { watchFirstUse } from './first-customer.ts';
 
 const RULES_PER_REQUEST_MAX = 1000;
 const BODY_BYTES_MAX = 4 * 1024 * 1024;
@@ -141,8 +142,11 @@ export function ruleRoutes(server: HttpServer, { hub }: AdminTarget): void {
           hint,
         });
       }
+      const firstUseWarning = watchFirstUse(hub);
       const items = requireSuccess(await hub.rules.add(principal, body.rules)).map(ruleItem);
-      const warnings = [...new Set(mistakes.flat().map(({ message }) => message))];
+      const warnings = [...new Set(mistakes.flat().map(({ message }) => message))].concat(
+        firstUseWarning() ?? [],
+      );
       return reply.code(201).send({ items, next: null, ...(warnings.length > 0 && { warnings }) });
     },
   });

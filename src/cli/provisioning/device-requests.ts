@@ -6,6 +6,7 @@ import type {
   DeviceResults,
   DeviceSettings,
 } from '../../admin/security/device-logins.ts';
+import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { queryString } from '../subcommands.ts';
@@ -83,7 +84,7 @@ export async function sendDevices(
       if (interrupted?.aborted) throw new CommandError('Interrupted.');
       const batch = devices.slice(start, start + DEVICES_PER_REQUEST);
       if (action !== 'check') unconfirmedCount = batch.length;
-      const { results, isSettled, isBackedUp } = await admin.request<DeviceResults>(
+      const { results, isSettled, isBackedUp, warning } = await admin.request<DeviceResults>(
         'POST',
         `${LOGINS_PATH}:${action}`,
         {
@@ -98,6 +99,7 @@ export async function sendDevices(
         outcomes.set(name, outcome);
         if (sessionError !== undefined) sessionErrors.set(name, sessionError);
       }
+      if (warning !== undefined) io.err(`warning: ${escapeControlCharacters(warning)}\n`);
       if (isBackedUp === false) onNotBackedUp?.();
       if (isSettled === false)
         io.err(

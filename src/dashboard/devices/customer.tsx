@@ -26,7 +26,7 @@ const HISTORY_KINDS = {
 
 const LEAVING = 'Its waiting and delayed commands are cancelled, and its retained commands are cleared.';
 
-type Assigned = DeviceResult & Pick<DeviceResults, 'isBackedUp'>;
+type Assigned = DeviceResult & Pick<DeviceResults, 'isBackedUp' | 'warning'>;
 
 export function CustomerActions({ device }: { device: DeviceItem }) {
   const { clientId: name, customer } = device;
@@ -97,7 +97,7 @@ async function assign(
   limit?: CommitOptions,
 ): Promise<Assigned> {
   const body = { devices: [{ name }], ...change };
-  const { results, isBackedUp } = await commit<DeviceResults>('POST', 'device-logins:assign', body, limit);
+  const { results, ...notes } = await commit<DeviceResults>('POST', 'device-logins:assign', body, limit);
   const result = results[0]!;
   const { outcome, history = 'unknown' } = result;
   if (outcome === 'has-history')
@@ -108,11 +108,11 @@ async function assign(
   if (outcome === 'interrupted')
     throw new Error('The change was interrupted, and the device has no customer now. Repeat it.');
   if (outcome !== 'changed' && outcome !== 'unchanged') throw new Error(`Nothing was changed: ${outcome}.`);
-  return { ...result, isBackedUp };
+  return { ...result, ...notes };
 }
 
 function Report(result: Assigned & { customer: string | undefined }) {
-  const { name, customer, cancelled = 0, retainedCommands = [], erasedRecords, isBackedUp } = result;
+  const { name, customer, cancelled = 0, retainedCommands = [], erasedRecords, isBackedUp, warning } = result;
   return (
     <>
       <p>
@@ -122,6 +122,7 @@ function Report(result: Assigned & { customer: string | undefined }) {
           ` The erasure of ${plural(erasedRecords, 'record')} has started. This page shows its progress.`}
       </p>
       {retainedCommands.length > 0 && <p>Cleared retained commands: {retainedCommands.join(', ')}.</p>}
+      {warning !== undefined && <p class="notice warning">{warning}</p>}
       {isBackedUp === false && (
         <p class="notice warning">The backup target lacks this change so far, so a restore could undo it.</p>
       )}

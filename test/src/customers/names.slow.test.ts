@@ -255,6 +255,8 @@ async function startSite(nodeCount: number) {
   return { site, logged: () => cluster.nodes.flatMap(({ logged }) => logged), cluster };
 }
 
+const FIRST_USE = /^warning: The hub now uses customers.*: acme\/ann, acme\/bob, borg\/ann\. /;
+
 describe.each([1, 3])('without customers, on %i node(s)', { timeout: 60_000 }, (nodeCount) => {
   test('a slash means nothing, until the first {device} rule separates the open groups', async () => {
     const { site, logged, cluster } = await startSite(nodeCount);
@@ -280,7 +282,9 @@ describe.each([1, 3])('without customers, on %i node(s)', { timeout: 60_000 }, (
     await pollPayloads(...live).toEqual(numbers(9));
     expect(logged().join()).not.toContain('customers-in-use');
 
-    await site.polylog('access allow * read --mqtt readings/{device}/#');
+    expect((await site.outputOf('access allow * read --mqtt news/more')).err).toBe('');
+    expect((await site.outputOf('access allow * read --mqtt readings/{device}/#')).err).toMatch(FIRST_USE);
+    expect((await site.outputOf('access allow * read --mqtt status/{device}/#')).err).toBe('');
     await cluster?.settled();
     await site.send('news/live', numbers(10, 10));
     // The members acknowledge nothing, so their groups may also repeat the earlier messages.
@@ -304,8 +308,9 @@ describe.each([1, 3])('without customers, on %i node(s)', { timeout: 60_000 }, (
   test('an assignment starts the use of customers', async () => {
     const { site, cluster } = await startSite(nodeCount);
     await site.add('truck');
+    expect((await site.outputOf('devices assign truck --none')).err).toBe('');
     expect(await qualifies(site, nodeCount)).not.toContain(true);
-    await site.polylog('devices assign truck --customer borg');
+    expect((await site.outputOf('devices assign truck --customer borg')).err).toMatch(FIRST_USE);
     await cluster?.settled();
     expect(await qualifies(site, nodeCount)).not.toContain(false);
   });
