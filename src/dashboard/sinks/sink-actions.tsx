@@ -3,6 +3,7 @@ import type { SinkFlush, SinkTest, TriedRecord } from '../../admin/sinks/routes.
 import { path, query } from '../api/client.ts';
 import { plural } from '../format/numbers.ts';
 import { nameOf } from '../queues/undelivered.tsx';
+import { withQuery } from '../state/route.ts';
 import { Confirm } from '../ui/confirm.tsx';
 import { Form } from '../ui/form.tsx';
 import { type Column, Table } from '../ui/table.tsx';
@@ -15,15 +16,15 @@ interface Props {
 type Row = TriedRecord['rows'][number];
 
 export function FlushSink({ sink }: Pick<Props, 'sink'>) {
-  const url = path`sinks/${sink}:flush`;
   return (
     <Confirm<undefined, SinkFlush>
       label="Flush"
       title={`Flush ${sink}`}
       kind="quiet"
       onConfirm={async (commit) => {
-        let result = await commit<SinkFlush>('POST', url);
-        while (!result.isStored) result = await commit<SinkFlush>('POST', `${url}?wait=again`);
+        let result = await commit<SinkFlush>('POST', path`sinks/${sink}:flush`);
+        while (!result.isStored)
+          result = await commit<SinkFlush>('POST', withQuery(path`sinks/${sink}:flush`, { wait: 'again' }));
         return result;
       }}
       report={({ rejected }) =>

@@ -26,6 +26,7 @@ async function start(directory = temporaryDirectory(), partitions = 1) {
       topics: { ...TOPIC_DEFAULTS, partitions },
       declaredTopics: [],
       detailedTopics: [],
+      history: { rules: [] },
       kafka: KAFKA_DEFAULTS,
       mqtt: { ...MQTT_DEFAULTS, packetBytesMax: 1 << 20 },
     },

@@ -30,6 +30,7 @@ const DESTRUCTIVE: Record<string, string | null> = {
   dismissSinkRecords: 'records',
   endMqttSession: 'confirmed',
   eraseDevices: 'confirmed',
+  flushSink: null,
   pauseSink: null,
   publishMqttMessage: null,
   redriveQueue: null,
@@ -59,7 +60,7 @@ const READ_ONLY = names('logIn logOut resolveMapping testAccess testSink');
 /** To offer one of these in the dashboard, move it to one of the lists above. */
 const NOT_IN_DASHBOARD = names(`alterQueueSettings changeDevicePasswords checkConfig checkDevicePasswords
   confirmDeviceAssignments createBackup createRestorePoint deleteGroupOffsets deleteQuota deleteRecordsBefore deleteSink
-  dismissQueueGivenUp dismissSinkGivenUp drainNode electPreferredLeaders flushSink markDevices movePartitions moveToVolume
+  dismissQueueGivenUp dismissSinkGivenUp drainNode electPreferredLeaders markDevices movePartitions moveToVolume
   readmitDevices rebalancePartitions recoverPartition redriveSink reloadConfig removeNode setLogger setQuota
   unblockDevices undrainNode upgradeCluster`);
 

@@ -52,7 +52,7 @@ it.each(Object.keys(SOURCES))(
     const directory = newDirectory();
     await succeed(`restore ${source} data --skip-offsets 0`, directory);
     const restored = await new BackedUpHub(LAST_VALUES, directory).start();
-    expect(await device(restored, 'dropped')).toEqual(dropped);
+    expect(await device(restored, 'dropped')).toEqual({ ...dropped, recentMessages: 0 });
     expect((await restored.api('GET /mqtt/devices')).items).toMatchObject([
       { clientId: 'dropped' },
       { clientId: 'online', connected: false, disconnectReason: 'hub-restarted' },

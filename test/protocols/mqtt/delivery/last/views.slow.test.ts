@@ -84,8 +84,10 @@ test('devices keep their last state, time and reason across a restart and a cras
   await publish(dropped, 'a/1');
   dropped.socket.destroy();
   await vi.waitUntil(async () => !(await device('dropped')).connected, 15_000);
-  const before = await device('dropped');
-  expect(before).toMatchObject({ disconnectReason: 'connection-lost', counters: { published: 1 } });
+  const ended = await device('dropped');
+  expect(ended).toMatchObject({ disconnectReason: 'connection-lost', counters: { published: 1 } });
+  // The count of the last minute is kept only in memory.
+  const before = { ...ended, recentMessages: 0 };
   await hub.connect({ clientId: 'stopped' });
   await hub.restart();
   expect(await device('dropped')).toEqual(before);
