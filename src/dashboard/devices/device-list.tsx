@@ -40,10 +40,13 @@ const COLUMNS: Column<DeviceItem>[] = [
   {
     title: 'Client ID',
     class: 'key',
-    cell: ({ clientId }) => (
-      <a class="row-link" href={link('devices', { id: clientId })}>
-        {clientId}
-      </a>
+    cell: ({ clientId, customer }) => (
+      <>
+        <a class="row-link" href={link('devices', { id: clientId })}>
+          {clientId}
+        </a>
+        {customer !== undefined && <span class="muted">Customer: {customer}</span>}
+      </>
     ),
   },
   { title: 'State', class: 'fill wrap', cell: (device) => <State device={device} /> },
@@ -62,17 +65,6 @@ const COLUMNS: Column<DeviceItem>[] = [
   { title: 'Dropped', class: 'number optional', cell: ({ counters }) => formatCount(counters.dropped) },
   { title: 'Last message', class: 'number optional', cell: (device) => <LastMessage device={device} /> },
 ];
-
-const CUSTOMER: Column<DeviceItem> = {
-  title: 'Customer',
-  class: 'optional short',
-  cell: ({ customer }) => <span title={customer}>{customer ?? '–'}</span>,
-};
-
-function columnsFor(devices: readonly DeviceItem[]): Column<DeviceItem>[] {
-  const hasCustomers = devices.some(({ customer }) => customer !== undefined);
-  return hasCustomers ? [...COLUMNS.slice(0, 2), CUSTOMER, ...COLUMNS.slice(2)] : COLUMNS;
-}
 
 function LastMessage({ device: { lastMessageMs, recentMessages } }: { device: DeviceItem }) {
   if (typeof lastMessageMs !== 'number') return <>–</>;
@@ -170,12 +162,7 @@ export function DeviceList() {
         {page.data?.partial && <p class="muted">Still searching the offline sessions for longer queues…</p>}
         <Loaded resource={page}>
           {({ items }) => (
-            <Table
-              rows={items}
-              columns={columnsFor(items)}
-              keyOf={({ clientId }) => clientId}
-              empty={empty}
-            />
+            <Table rows={items} columns={COLUMNS} keyOf={({ clientId }) => clientId} empty={empty} />
           )}
         </Loaded>
         {pager}
