@@ -6,7 +6,7 @@ import { fileColumnsOf, type Layout } from './columns.ts';
 /** Readers skip names that start with `_`, and no object in it ends with `.parquet`. */
 export const STATE_FOLDER = '_polylog';
 export const STATE_VERSION = 1;
-/** Of an owner with a column of microseconds, so that release 0.12.0 reports that a later one wrote it. */
+/** The version of an `owner.json` with a column of microseconds. Release 0.12.0 refuses it. */
 const MICROSECONDS_VERSION = 2;
 const OWNER_KEY = `${STATE_FOLDER}/owner.json`;
 const OTHER_URL = 'Give the sink another url.';

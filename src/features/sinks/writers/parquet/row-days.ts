@@ -12,7 +12,7 @@ const EARLIEST_MS = Date.UTC(2000, 0, 1);
 export class RowDays {
   readonly #rules: readonly ParquetDayRule[];
   readonly #columns: readonly FileColumn[];
-  /** Of the current record. */
+  /** The time of the current record. */
   #recordMs = 0;
   #rule: ParquetDayRule | undefined;
 
