@@ -29,6 +29,10 @@ export async function openKafkaBackend(
   const clients = [commands, unrelated, consumer];
   await Promise.all(clients.map((client) => client.connect()));
   await consumer.subscribe({ topics: ['readings', 'status'], fromBeginning: true });
+  // Otherwise the benchmark would wait for messages until its timeout, and name no cause.
+  consumer.on(consumer.events.CRASH, ({ payload: { error, restart } }) => {
+    if (!restart) process.stderr.write(`The backend's consumer has stopped: ${error.message}\n`);
+  });
   await consumer.run({
     autoCommitInterval: 5000,
     eachBatch: async ({ batch }) => {
