@@ -372,7 +372,7 @@ it.each([
   await until(name, { files: { warning: null } });
 });
 
-it('keeps old versions without a warning if it is told to', async () => {
+it('keeps old versions without a warning under old_versions = "keep"', async () => {
   const { oldVersions } = await runOnS3('kept', true, 'old_versions = "keep"');
   expect([oldVersions.length, viewOf(node.broker, 'kept').files.warning]).toEqual([2, null]);
 });
