@@ -33,7 +33,9 @@ async function startSite(mode: string) {
     });
   }
   const clock = new StallFreeClock();
-  const cluster = await startCluster({ toml: `anonymous = true\n${tomlOf()}`, clock });
+  // A skip of the clock must not evict a node that has had no turn to renew its lease or send a heartbeat.
+  const settings = ['cluster.lease_ttl=30s', 'cluster.suspect_after=60s'];
+  const cluster = await startCluster({ toml: `anonymous = true\n${tomlOf()}`, clock, settings });
   onTestFinished(() => cluster.stop());
   const restart = async () => {
     for (const node of cluster.nodes) {
