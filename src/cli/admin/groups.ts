@@ -1,5 +1,5 @@
 import { upperBound } from '../../admin/bounds.ts';
-import type { GroupOffsets, GroupReset } from '../../admin/groups/offset-routes.ts';
+import type { GroupOffsets } from '../../admin/groups/offset-routes.ts';
 import type { GroupItem } from '../../admin/groups/routes.ts';
 import type { ConsumedPartition } from '../../admin/http/consumed-partition.ts';
 import type { AdminOptions } from '../admin-client.ts';
@@ -15,7 +15,7 @@ import {
   printItems,
 } from '../subcommands.ts';
 import { type Cell, countCell, table } from '../terminal/table.ts';
-import { partitionOption, type ResetOptions } from './reset-command.ts';
+import { partitionOption, resetAction } from './reset-command.ts';
 
 const EXAMPLES = `
 Examples:
@@ -89,24 +89,7 @@ export function addGroupCommands(cli: CommandLine): void {
     )
     .addOption(partitionOption())
     .option('--dry-run', 'show the new offsets without committing them')
-    .action(
-      adminAction(
-        cli,
-        async (admin, { to, topic, partition, dryRun, ...options }: ResetOptions, group: string) => {
-          const body = { to, topics: topic, partition, dryRun };
-          const response = await admin.request<GroupReset>('POST', `${groupPath(group)}/offsets:reset`, {
-            body,
-          });
-          print(io, options, response, ({ partitions }, columns) =>
-            table(
-              ['TOPIC', 'PARTITION', 'BEFORE', response.dryRun ? 'AFTER (DRY RUN)' : 'AFTER'],
-              partitions.map((row) => [row.topic, row.partition, row.before, row.after]),
-              columns,
-            ),
-          );
-        },
-      ),
-    );
+    .action(resetAction(cli, (group) => `${groupPath(group)}/offsets:reset`));
 
   addDeleteCommand(cli, groups, {
     verb: 'delete',

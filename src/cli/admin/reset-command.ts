@@ -1,4 +1,4 @@
-// The `reset` subcommand of sinks and bridges.
+// The `reset` subcommand of sinks and bridges, and the parts that groups share with it.
 import { type Command, Option } from 'commander';
 import type { CursorReset } from '../../admin/groups/cursor-reset.ts';
 import type { AdminOptions } from '../admin-client.ts';
@@ -42,20 +42,25 @@ export function addResetCommand(
     .option('-t, --topic <topic>', `topic to reset (repeatable; default: all of the ${noun}'s)`, collect)
     .addOption(partitionOption())
     .option('--dry-run', 'show the new cursors without storing them')
-    .action(
-      adminAction(
-        cli,
-        async (admin, { to, topic, partition, dryRun, ...options }: ResetOptions, name: string) => {
-          const body = { to, topics: topic, partition, dryRun };
-          const result = await admin.request<CursorReset>('POST', `${resourcePath(name)}:reset`, { body });
-          print(cli.io, options, result, ({ partitions }, columns) =>
-            table(
-              ['TOPIC', 'PARTITION', 'BEFORE', result.dryRun ? 'AFTER (DRY RUN)' : 'AFTER'],
-              partitions.map((row) => [row.topic, row.partition, row.before, row.after]),
-              columns,
-            ),
-          );
-        },
-      ),
-    );
+    .action(resetAction(cli, (name) => `${resourcePath(name)}:reset`));
+}
+
+export function resetAction(
+  cli: CommandLine,
+  pathOf: (name: string) => string,
+): (name: string, options: ResetOptions, command: Command) => Promise<void> {
+  return adminAction(
+    cli,
+    async (admin, { to, topic, partition, dryRun, ...options }: ResetOptions, name: string) => {
+      const body = { to, topics: topic, partition, dryRun };
+      const result = await admin.request<CursorReset>('POST', pathOf(name), { body });
+      print(cli.io, options, result, ({ partitions }, columns) =>
+        table(
+          ['TOPIC', 'PARTITION', 'BEFORE', result.dryRun ? 'AFTER (DRY RUN)' : 'AFTER'],
+          partitions.map((row) => [row.topic, row.partition, row.before, row.after]),
+          columns,
+        ),
+      );
+    },
+  );
 }
