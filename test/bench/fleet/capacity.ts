@@ -11,7 +11,7 @@ const { values } = parseArgs({
   options: {
     devices: { type: 'string', default: '3000' },
     rate: { type: 'string', default: '1000' },
-    seconds: { type: 'string', default: '8' },
+    seconds: { type: 'string', default: '5' },
     rounds: { type: 'string', default: '3' },
   },
 });
@@ -33,7 +33,6 @@ try {
       systems.push(await System.start({ ...load, name, servers: { nodes, ioThreads } }));
     }
   for (const system of systems) await system.run('warmUp', WARM_UP_MS);
-  await measureInTurns(systems, 'highestRate', 1);
   await measureInTurns(systems, 'capacity', rounds, durationMs);
 } finally {
   for (const system of systems) await system.close();

@@ -14,6 +14,9 @@ const SUSTAINED_SHARE = 0.95;
 const SUSTAINED_P99_MS = 500;
 const ABSENCE_MS = 5000;
 const STEP_MS = 3000;
+const RAMP_FIRST_FACTOR = 3;
+const RAMP_STEP = 1.3;
+const RAMP_SHARE_MIN = 0.85;
 
 export type Figures = Record<string, number>;
 export type Stage = keyof Stages;
@@ -21,8 +24,6 @@ export type Stage = keyof Stages;
 export class Stages {
   readonly #target: FleetTarget;
   readonly #fleet: Fleet;
-  /** The last result of {@link highestRate}, as a multiple of the steady rate. */
-  #highestFactor = 0;
 
   constructor(target: FleetTarget, fleet: Fleet) {
     this.#target = target;
@@ -63,7 +64,7 @@ export class Stages {
       else stolenPercent = Math.max(stolenPercent, round.stolenPercent);
       return hasPassed;
     };
-    this.#highestFactor = await searchHighestFactor(isSustained);
+    await searchHighestFactor(isSustained);
     return {
       'Highest sustained rate (messages/s)': best.rate,
       'CPU at that rate (% of a core)': 100 * best.cpuShare,
@@ -72,19 +73,28 @@ export class Stages {
     };
   }
 
-  /** Runs at the rate that {@link highestRate} has found. With spare cores, the busiest main thread would be the limit. */
-  async capacity(durationMs: number): Promise<Figures> {
-    if (this.#highestFactor === 0) throw new Error('The system sustains no rate. Lower --rate.');
-    const { result, stolenPercent } = await repeatIfStolen(() =>
-      this.#runTraffic(this.#highestFactor, durationMs),
-    );
-    const busiest = result.nodes.reduce((a, b) => (b.mainShare > a.mainShare ? b : a));
+  /**
+   * Raises the rate until the deliveries fall behind, and measures the step that delivered most. Latency does not count,
+   * because threads that share two cores delay each other long before any of them is busy.
+   */
+  async capacity(stepMs: number): Promise<Figures> {
+    const steps = [];
+    for (let factor = RAMP_FIRST_FACTOR; ; factor *= RAMP_STEP) {
+      const { result, ...round } = await repeatIfStolen(() => this.#runTraffic(factor, stepMs));
+      steps.push({ ...result, ...round });
+      if (result.deliveredRate < RAMP_SHARE_MIN * factor * this.#fleet.messagesPerSecond) break;
+    }
+    const best = steps.reduce((a, b) => (b.deliveredRate > a.deliveredRate ? b : a));
+    const busiest = best.nodes.reduce((a, b) => (b.mainShare > a.mainShare ? b : a));
     return {
-      'Messages per CPU second of the busiest main thread': result.deliveredRate / busiest.mainShare,
-      'Messages delivered per second': result.deliveredRate,
-      'That main thread (% of a core)': 100 * busiest.mainShare,
-      "Its worker threads' CPU time for each of its seconds": busiest.workerShare / busiest.mainShare,
-      'Stolen time (%)': stolenPercent,
+      ...(!best.isDisturbed && {
+        'Messages per CPU second of the busiest main thread': best.deliveredRate / busiest.mainShare,
+        'Messages delivered per second': best.deliveredRate,
+        'That main thread (% of a core)': 100 * busiest.mainShare,
+        "Its worker threads' CPU time for each of its seconds": busiest.workerShare / busiest.mainShare,
+        'Servers and clients (% of a core)': 100 * (best.cpuShare + best.clientCpuShare),
+      }),
+      'Stolen time (%)': best.stolenPercent,
     };
   }
 
