@@ -189,6 +189,7 @@ export class RemoteConnection {
 
   #publish(message: Message, onResult: (reasonCode: number) => void): void {
     const { qos, payload, packetId } = message;
+    if (CHECKS_BUFFERS) assertNotFreed(payload);
     const response = qos === 2 ? 'PUBREC' : 'PUBACK';
     const key = responseKey(PACKET_TYPE[response], packetId);
     // The reason code is not validated, because brokers send some that the specification reserves for DISCONNECT.
@@ -219,7 +220,6 @@ export class RemoteConnection {
       stream.cork();
       process.nextTick(() => stream.uncork());
     }
-    if (CHECKS_BUFFERS) assertNotFreed(bytes);
     stream.write(bytes, onWritten);
     this.#watch.onWritten(bytes.length);
   }

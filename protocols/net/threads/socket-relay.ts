@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { pollSockets } from '../../../storage/base/event-loop.ts';
-import { assertNotFreed, CHECKS_BUFFERS, freeWhenWritten } from '../../../storage/base/free-buffer.ts';
+import { freeWhenWritten } from '../../../storage/base/free-buffer.ts';
 import { destroyOnError } from '../destroy-on-error.ts';
 import { readChunks } from '../direct-reads.ts';
 import { noteWindow, slicePackets } from '../packet-slices.ts';
@@ -71,7 +71,6 @@ export class SocketRelay {
   }
 
   write(bytes: Buffer): void {
-    if (CHECKS_BUFFERS) assertNotFreed(bytes);
     const stream = this.#stream;
     const chunk = stream.writableLength === 0 ? bytes : detached(bytes);
     stream.write(chunk, freeWhenWritten(chunk));

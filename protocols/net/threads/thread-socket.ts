@@ -1,6 +1,7 @@
 // The main thread's side of a connection whose socket belongs to an I/O thread.
 import { Duplex } from 'node:stream';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { assertNotFreed, CHECKS_BUFFERS } from '../../../storage/base/free-buffer.ts';
 import type { ClientSocket, ProxyResult } from '../socket-source.ts';
 import type { TcpKeepalive } from '../tcp-keepalive.ts';
 import type { HandshakeHandler, TlsHandshaker } from '../tls-handshaker.ts';
@@ -229,6 +230,7 @@ export class ThreadSocket extends Duplex implements ClientSocket {
 
   /** Small writes complete at once. Others stay in `writableLength`, and so in the memory budgets, until confirmed. */
   #send(chunks: readonly Buffer[], length: number, callback: () => void): void {
+    if (CHECKS_BUFFERS) chunks.forEach(assertNotFreed);
     if (length > 0) {
       this.#commands.copyBytes(this.#id, chunks, length);
       this.#unconfirmedBytes += length + CHUNK_COST_BYTES;
