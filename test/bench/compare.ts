@@ -2,6 +2,7 @@
 import { hasMetric, type Measured, printLine, type Row, type Run } from './report.ts';
 import { METRICS } from './scenario.ts';
 import { formatNumber } from './statistics.ts';
+import { NO_LATENCY } from './stolen-time.ts';
 
 export function printComparison(current: Run, previous: Run): void {
   printLine(
@@ -22,6 +23,7 @@ export function printComparison(current: Run, previous: Run): void {
 
 export function comparedLines(current: Row, previous: Row): string[] {
   const { hub, metric } = current;
+  if (!hasMetric(hub, metric) || !hasMetric(previous.hub, metric)) return [marked(NO_LATENCY, false)];
   const hubLine = `${formatNumber(previous.hub.value)} → ${formatNumber(hub.value)} ${METRICS[metric]}, ${formatNumber(hub.value / previous.hub.value)} ×`;
   const lines = [marked(hubLine, areDisjoint(hub, previous.hub))];
   for (const [name, peer] of Object.entries(current.peers)) {

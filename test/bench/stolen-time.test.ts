@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { reportableResults } from './report.ts';
+import { comparedLines } from './compare.ts';
+import { reportableResults, summarise } from './report.ts';
 import { repeatIfStolen } from './stolen-time.ts';
 
 /** Each attempt lasts 1,000 ticks, of which the host steals the next count. Its result is its number. */
@@ -41,4 +42,14 @@ test('a row with a disturbed round keeps its rate, and reports no latency', () =
     { recordsPerSecond: 100, stolenPercent: 1 },
     { recordsPerSecond: 100, stolenPercent: 9 },
   ]);
+});
+
+test('a comparison does not take an unreported latency for 0 ms', () => {
+  const row = (isDisturbed: boolean) => ({
+    metric: 'ms',
+    hub: summarise('ms', reportableResults([{ result: { ms: 900 }, stolenPercent: 0, isDisturbed }])),
+    peers: {},
+  });
+  expect(comparedLines(row(true), row(false))).toEqual(['  not reported']);
+  expect(comparedLines(row(false), row(true))).toEqual(['  not reported']);
 });
