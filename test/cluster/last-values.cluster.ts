@@ -54,7 +54,8 @@ test('last values and devices survive a failover', async (context) => {
   for (const hub of cluster.hubs) expect(await valuesOn(hub)).toEqual(NAMES);
   const lost = NAMES.map((clientId) => ({ clientId, disconnectReason: 'connection-lost' }));
   await until('the devices are offline', async () => expect(await devices()).toMatchObject(lost));
-  const before = await devices();
+  // The count of the last minute falls with time, and is not stored.
+  const before = (await devices()).map((device) => ({ ...device, recentMessages: expect.any(Number) }));
   await until('the states are stored', async () => {
     const states = (await storedStates(first)).filter((state) => state.includes('connection-lost'));
     expect(states.length).toBeGreaterThanOrEqual(NAMES.length);
