@@ -233,7 +233,8 @@ it.each(Object.keys(CACHES))(
           const { retention: _, ...body } = (
             await series({ filter, field: 'v', from: fromMs, to: toMs, step: stepMs })
           ).body;
-          expect(body).toEqual(compute(visible, { filter, fromMs, toMs, stepMs }));
+          const isHeldBack = records.some(({ state }) => state === 'open') || undefined;
+          expect(body).toEqual({ ...compute(visible, { filter, fromMs, toMs, stepMs }), isHeldBack });
           seen.points += body.series.flatMap(({ points }) => points).length;
         }
       }
