@@ -15,6 +15,8 @@ const EDGE_FIELDS = 3;
 const CODE_TYPES = new Set(['code', 'object shape']);
 /** Small buffers of many fields share a slab, so the field that reaches it first is a matter of chance. */
 const SLABS_PART = "slabs of Node's buffer pool";
+/** A slab is larger than `Buffer.poolSize`, because Node pads it for alignment. */
+const SLAB_BYTES = Buffer.allocUnsafe(1).buffer.byteLength;
 const CONTAINERS =
   /^(?:Object|Array|Map|Set|WeakMap|WeakSet|Promise|Buffer|\w+Array|ArrayBuffer|system \/ .*)$/;
 
@@ -37,7 +39,7 @@ export function heapByField(path: string): Record<string, number> {
     const type = node_types[0][typeOf!(node)]!;
     const name = strings[nameOf!(node)]!;
     if (CODE_TYPES.has(type)) continue;
-    const isSlab = type === 'native' && sizeOf!(node) === Buffer.poolSize;
+    const isSlab = type === 'native' && sizeOf!(node) === SLAB_BYTES;
     const part = isSlab ? SLABS_PART : label;
     bytes[part] = (bytes[part] ?? 0) + sizeOf!(node);
     const isInstance = type === 'object' && !CONTAINERS.test(name);
