@@ -40,7 +40,7 @@ it('assigns a device, and finds it by its customer', async () => {
   await ui.sees('truck-1 now has the customer acme.');
   await ui.confirm('Close');
   await ui.open('devices', { search: 'ACME' });
-  await ui.seesColumn(1, ['truck-1']);
+  await ui.seesColumn(1, ['truck-1\nCustomer: acme']);
 });
 
 it('does not count a browser tab as a device', async () => {
